@@ -4,13 +4,20 @@
 export const TIMEOUT_MS = 30_000;
 
 export class Cluster {
+  #address;
+
   /** @param {string} name The cluster's peer name. @param {string} datacenter @param {string | undefined} address @param {string} [token] */
   constructor(name, datacenter, address, token = "") {
-    if (!address) throw new Error("run these tests with `cargo xtask browser`");
     this.name = name;
     this.datacenter = datacenter;
-    this.address = address;
+    this.#address = address;
     this.token = token;
+  }
+
+  /** Checked on use, so that a script with clusters of its own can import the shared steps. */
+  get address() {
+    if (!this.#address) throw new Error("run these tests with `cargo xtask browser`");
+    return this.#address;
   }
 
   /** Returns the URL of a UI page. @param {string} path */

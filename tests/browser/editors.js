@@ -167,7 +167,7 @@ for (const cluster of [first, aclCluster]) {
     await expect(page.locator("ins").getByText("x-team")).isVisible();
     await expect(page.getByText("Changed since you opened it")).isHidden();
     await request("PUT", "/v1/connect/intentions/exact?source=batch&destination=invoices", { Action: "deny" });
-    await expect(row(page, "batch")).isVisible();
+    await expect(row(page, cluster.token ? `${namespace}/batch` : "batch")).isVisible();
     const expected = await stored();
     await click(page, "Save changes");
     await expect(page.getByText("were modified during the review")).isVisible();

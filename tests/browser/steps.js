@@ -8,6 +8,20 @@ import { expect } from "./expect.js";
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 /** @typedef {import("playwright-core").Locator} Locator */
 
+/** Opens the list of peers from the start page. With ACLs, call `logIn` first. @param {Page} page @param {Cluster} cluster */
+export async function openPeers(page, cluster) {
+  await page.goto(cluster.address);
+  // The links change when the script has loaded the token's own start page.
+  if (cluster.token) await expect(page.getByRole("button", { name: "Log out" })).isVisible();
+  await page.getByRole("link", { name: "Peers" }).click();
+}
+
+/** Opens a peer's page. @param {Page} page @param {Cluster} cluster @param {string} name */
+export async function openPeer(page, cluster, name) {
+  await openPeers(page, cluster);
+  await row(page, name).getByRole("link", { name, exact: true }).click();
+}
+
 /**
  * Generates a peering token for the named peer.
  * @param {Page} page
@@ -15,8 +29,7 @@ import { expect } from "./expect.js";
  * @param {string} name
  */
 export async function generateToken(page, cluster, name) {
-  await page.goto(cluster.address);
-  await page.getByRole("link", { name: "Peers" }).click();
+  await openPeers(page, cluster);
   await page.getByRole("link", { name: "Add peer connection" }).click();
   await page.getByRole("dialog").getByRole("link", { name: "Generate token" }).click();
   await page.getByLabel("Name of peer").fill(name);
@@ -35,8 +48,7 @@ export async function generateToken(page, cluster, name) {
  * @param {string} token
  */
 export async function establishPeering(page, cluster, name, token) {
-  await page.goto(cluster.address);
-  await page.getByRole("link", { name: "Peers" }).click();
+  await openPeers(page, cluster);
   await page.getByRole("link", { name: "Add peer connection" }).click();
   await page.getByRole("link", { name: "Establish peering" }).click();
   await page.getByLabel("Name of peer").fill(name);
@@ -52,10 +64,33 @@ export async function establishPeering(page, cluster, name, token) {
  */
 export const row = (page, name) => page.getByRole("row").filter({ has: page.getByRole("rowheader", { name, exact: true }) });
 
+/** Exports `[NAMESPACE/]SERVICE`. @param {Page} page @param {Cluster} cluster @param {string} peer @param {string} name */
+export async function exportService(page, cluster, peer, name) {
+  await openPeer(page, cluster, peer);
+  await page.getByRole("link", { name: "Export services" }).click();
+  await page.getByRole("checkbox", { name, exact: true }).check();
+  await page.getByRole("button", { name: "Export services" }).click();
+  await expect(row(page, name)).isVisible();
+}
+
+/**
+ * Allows a peer's `[NAMESPACE/]SERVICE` to call the first exported service that has no caller.
+ * @param {Page} page
+ * @param {Cluster} cluster
+ * @param {string} peer
+ * @param {string} caller
+ */
+export async function authorizeCaller(page, cluster, peer, caller) {
+  await openPeer(page, cluster, peer);
+  await page.getByRole("link", { name: "Authorize" }).click();
+  await page.getByLabel("Source", { exact: true }).fill(caller);
+  await page.getByRole("button", { name: "Save intention" }).click();
+  await expect(row(page, caller)).isVisible();
+}
+
 /** Deletes a peering. @param {Page} page @param {Cluster} cluster @param {string} name */
 export async function deletePeering(page, cluster, name) {
-  await page.goto(cluster.address);
-  await page.getByRole("link", { name: "Peers" }).click();
+  await openPeers(page, cluster);
   await row(page, name).getByRole("button", { name: "More" }).click();
   await page.getByRole("link", { name: "Delete", exact: true }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();

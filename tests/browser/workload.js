@@ -1,8 +1,10 @@
-//! Applications and built-in proxies as real processes.
+//! Applications, built-in proxies and client agents as real processes.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
+import { tmpdir } from "node:os";
 
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 
@@ -47,23 +49,59 @@ async function freePort() {
   return port;
 }
 
-/** Runs `consul connect proxy`. @param {Cluster} cluster @param {string[]} flags */
-function runProxy(cluster, flags) {
+/** Calls an upstream once, and returns the response's body. @param {string} source @param {string} destination */
+export async function callOnce(source, destination) {
+  const port = upstreamPorts.get(`${source} ${destination}`);
+  const response = await fetch(`http://127.0.0.1:${port}`, { headers: { Connection: "close" }, signal: AbortSignal.timeout(5000) });
+  return response.text();
+}
+
+/** Runs `consul`. @param {Cluster} cluster @param {string[]} words @param {"ignore" | "pipe"} [stdout] */
+export function runConsul(cluster, words, stdout = "ignore") {
   const binary = process.env.CONSUL_BINARY;
   if (!binary) throw new Error("set CONSUL_BINARY, or run these tests with `cargo xtask browser`");
   const env = { ...process.env, CONSUL_HTTP_ADDR: cluster.address, CONSUL_HTTP_TOKEN: cluster.token };
-  const proxy = spawn(binary, ["connect", "proxy", ...flags], { env, stdio: "ignore" });
-  stops.push(() => proxy.kill());
-  return proxy;
+  const child = spawn(binary, words, { env, stdio: ["ignore", stdout, "ignore"] });
+  stops.push(() => child.kill());
+  return child;
+}
+
+/** Runs `consul connect proxy`. @param {Cluster} cluster @param {string[]} flags */
+const runProxy = (cluster, flags) => runConsul(cluster, ["connect", "proxy", ...flags]);
+
+/**
+ * Starts a client agent in a partition, and returns the address that its HTTP API will have.
+ * @param {Cluster} server
+ * @param {string} partition
+ * @param {string} token The agent's own token.
+ */
+export async function runClientAgent(server, partition, token) {
+  const { Member } = await server.request("GET", "/v1/agent/self");
+  const directory = mkdtempSync(`${tmpdir()}/browser-agent-`);
+  const ports = { http: await freePort(), serf_lan: await freePort(), dns: -1 };
+  const config = {
+    node_name: `${partition}-01`,
+    datacenter: server.datacenter,
+    partition,
+    data_dir: `${directory}/data`,
+    bind_addr: "127.0.0.1",
+    retry_join: [`127.0.0.1:${Member.Port}`],
+    ports,
+    ui_config: { enabled: true },
+    acl: { enabled: true, default_policy: "deny", tokens: { agent: token } },
+  };
+  writeFileSync(`${directory}/agent.json`, JSON.stringify(config));
+  runConsul(server, ["agent", "-config-file", `${directory}/agent.json`]).on("exit", () => rmSync(directory, { recursive: true }));
+  return `http://127.0.0.1:${ports.http}`;
 }
 
 /**
  * Starts and registers an HTTP application with its sidecar, and returns the sidecar's process.
  * @param {Cluster} cluster
  * @param {string} Name
- * @param {{ ID?: string, Meta?: object, upstreams?: { DestinationName: string, DestinationPeer?: string }[], proxy?: object, respond?: import("node:http").RequestListener }} [options]
+ * @param {{ ID?: string, Namespace?: string, Meta?: object, upstreams?: { DestinationName: string, DestinationPeer?: string, DestinationNamespace?: string }[], proxy?: object, respond?: import("node:http").RequestListener }} [options]
  */
-export async function runService(cluster, Name, { ID = Name, Meta = {}, upstreams = [], proxy = {}, respond } = {}) {
+export async function runService(cluster, Name, { ID = Name, Namespace = "default", Meta = {}, upstreams = [], proxy = {}, respond } = {}) {
   const { server, port } = await listen(respond);
   stops.push(() => server.close().closeAllConnections());
   const Upstreams = [];
@@ -75,8 +113,8 @@ export async function runService(cluster, Name, { ID = Name, Meta = {}, upstream
     { Name: "Application", AliasService: ID },
   ];
   const Connect = { SidecarService: { Port, Checks, Proxy: { Upstreams, ...proxy } } };
-  await cluster.request("PUT", "/v1/agent/service/register", { Name, ID, Port: port, Meta, Check: { TTL: "3h", Status: "passing" }, Connect });
-  return runProxy(cluster, ["-sidecar-for", ID]);
+  await cluster.request("PUT", "/v1/agent/service/register", { Name, ID, Namespace, Port: port, Meta, Check: { TTL: "3h", Status: "passing" }, Connect });
+  return runProxy(cluster, ["-namespace", Namespace, "-sidecar-for", ID]);
 }
 
 /** Starts and registers a mesh gateway. @param {Cluster} cluster @param {string} ID */

@@ -55,6 +55,12 @@ pub fn check_types() -> Result<(), String> {
 }
 
 impl Browser {
+    /// Returns the shell line that runs `script`, for a test that has clusters of its own.
+    pub fn shell_line(&self, script: &str) -> String {
+        let script = self.dir.join(script);
+        format!("{CHROMIUM_ENV}='{}' node '{}'", self.chromium.display(), script.display())
+    }
+
     /// Runs the browser test `script` against three temporary clusters. The third cluster has ACLs
     /// enabled. The script runs in its own directory.
     pub fn run(&self, script: &str, arguments: &[String], consul: &Path) -> Result<(), String> {

@@ -14,6 +14,11 @@ fn peering_tutorials_work_in_a_browser() {
 }
 
 #[test]
+fn team_peers_from_its_partition_in_a_browser() {
+    run_in_browser("team.js");
+}
+
+#[test]
 fn web_ui_works_in_a_browser() {
     run_in_browser("test.js");
 }

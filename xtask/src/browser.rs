@@ -10,7 +10,7 @@ use crate::step;
 /// Runs the browser tests. With the argument `scale`, measures the UI's budgets instead.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     let scripts: &[&str] = match arguments {
-        [] => &["tutorials.js", "test.js"],
+        [] => &["tutorials.js", "team.js", "test.js"],
         [suite] if suite == "scale" => &["scale.js"],
         _ => return Err("usage: cargo xtask browser [scale]".to_owned()),
     };

@@ -3,6 +3,7 @@
 mod acl_policies;
 mod calls;
 mod cluster;
+mod command_decoys;
 mod daemon;
 mod differences;
 mod dig;

@@ -133,7 +133,7 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         // The lost server holds up the next rotation until it is removed, and is then refused.
         let consul = format!("CONSUL_HTTP_TOKEN={token} consul");
         let stuck = s2.fails(&format!("{consul} cluster rotate-ca -timeout 0s"));
-        assert!(stuck.contains("consul cluster remove s1"), "{stuck}");
+        assert!(stuck.contains("consul cluster remove -partition default s1"), "{stuck}");
         s2.eventually(&format!("{consul} members | grep ^s1 | grep -v alive"), "s1");
         // The leader cannot know that s1 lacks the key of generation 3, so it rotates once more.
         assert!(s2.ok(&format!("{consul} cluster remove s1")).contains("Begin a rotation"));

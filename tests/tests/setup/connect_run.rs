@@ -123,6 +123,10 @@ fn runs_in_a_partition(server: &Host, tenant: &Host) {
     tenant.serve(9001);
     tenant.start("consul connect run shop/api -port 9001").wait_ready();
     server.ok("consul intention create -allow team/shop/web team/shop/api");
+    let create = "consul acl token create -partition team -namespace shop -service-identity web";
+    let token = server.run(&format!("{create} -format=json")).json();
+    let unqualified = format!("consul connect run web -port 9002 -token {}", token["SecretID"]);
+    assert_contains(&tenant.fails(&unqualified), &["write shop/web"]);
     tenant.write("operator", &server.ok(&format!("cat {TOKENS}/management.token")));
     tenant
         .start("consul connect run shop/web -upstream api:9100 -token-file operator")

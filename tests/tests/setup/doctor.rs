@@ -51,7 +51,10 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
         web.wait_ready();
         expect(&client, || (), 0, "WARNING  an upstream without recent calls would fail");
         let text = expect(&client, || drop(client.get(9100, "/")), 1, "api");
-        assert_contains(&text, &["Affects web -> api", "consul troubleshoot call web api"]);
+        assert_contains(
+            &text,
+            &["Affects web -> api", "call default/default/web default/default/api"],
+        );
 
         server.start("consul connect run api -port 9001 -protocol http").wait_ready();
         expect_repair(&client);
@@ -151,4 +154,87 @@ fn hides_logs_and_tokens(server: &Host, client: &Host) {
     }
     let with_host_token = "-token-file .config/consul/tokens/service-web.token";
     client.fails(&format!("consul operator raft list-peers {with_host_token}"));
+}
+
+const MAINTENANCE: &str = "CONSUL_NAMESPACE=billing consul maint -enable -service api \
+    -token-file .config/consul/tokens/service-billing%2Fapi.token";
+const SERVICE_RULES: &str = r#"service_prefix "" { policy = "write" }
+node_prefix "" { policy = "read" }"#;
+
+/// Creates a token, and returns the flag that passes it.
+fn token_flag(server: &Host, tenancy: &str, rules: &str) -> String {
+    server.ok(&format!("consul acl policy create {tenancy} -name team -rules '{rules}'"));
+    let create = format!("consul acl token create {tenancy} -policy-name team -format=json");
+    format!("-token={}", server.run(&create).json()["SecretID"].as_str().unwrap())
+}
+
+/// Repeats a call and `command` until that has the exit code and prints `text`.
+#[track_caller]
+fn diagnose(host: &Host, command: &str, exit_code: i32, text: &str) -> String {
+    let found = poll::until(TIMEOUT, || {
+        drop(host.get(9100, "/"));
+        let output = host.run(&format!("consul {command}"));
+        let is_expected = output.code == Some(exit_code) && output.text().contains(text);
+        if is_expected { Ok(output.text()) } else { Err(output.text()) }
+    });
+    found.unwrap_or_else(|found| panic!("{command}: expected {exit_code} and {text:?}: {found}"))
+}
+
+#[test]
+fn team_reads_its_own_causes_and_nothing_of_another_partition() {
+    hosts::test(|network| {
+        let [server, ledger, decoy] = network.hosts(["server", "ledger", "decoy"]);
+        server.init("");
+        server.ok("consul partition create -name finance");
+        for (host, partition) in [(&ledger, "finance"), (&decoy, "default")] {
+            let flag = format!("-partition {partition}");
+            server.ok(&format!("consul namespace create {flag} -name billing"));
+            server.ok(&format!("consul intention create {flag} -allow billing/web billing/api"));
+            let services = "-service billing/web -service billing/api -service other";
+            let created = server.run(&format!("consul cluster token create {flag} {services}"));
+            host.join(&created.join_tokens().remove(0));
+            host.serve(9001);
+            for service in
+                ["other -port 9001", "billing/api -port 9001", "billing/web -upstream api:9100"]
+            {
+                host.start(&format!("consul connect run {service}")).wait_ready();
+            }
+            wait_for_call(host, 9100);
+        }
+        let rules = format!(
+            "mesh = \"write\"\npeering = \"write\"\nagent_prefix \"\" {{ policy = \"read\" }}\n\
+             namespace_prefix \"\" {{\n{SERVICE_RULES}\n}}"
+        );
+        let administrator = token_flag(&server, "-partition finance", &rules);
+        let billing = token_flag(&server, "-partition finance -namespace billing", SERVICE_RULES);
+        let check = |command: &str, exit_code: i32, text: &str| {
+            for token in ["", administrator.as_str(), billing.as_str()] {
+                let found = diagnose(&ledger, &command.replace("TOKEN", token), exit_code, text);
+                let address = decoy.address.to_string();
+                assert!(!found.contains("decoy") && !found.contains(&address), "{found}");
+            }
+        };
+        let trace = "troubleshoot call TOKEN billing/web billing/api";
+
+        diagnose(&decoy, "doctor", 0, "partition default");
+        decoy.ok(MAINTENANCE);
+        server.ok("consul peering generate-token -name decoy");
+        let text = diagnose(&decoy, "doctor", 1, "billing/api");
+        assert!(!text.contains("finance") && !text.contains("ledger"), "{text}");
+        diagnose(&decoy, "peering doctor", 1, "decoy  WAITING");
+        check("doctor TOKEN -all", 0, "partition finance");
+        check("troubleshoot traffic TOKEN", 0, "billing/api");
+        check(trace, 0, "can call");
+        check("peering doctor TOKEN -partition default", 2, "Permission denied");
+        diagnose(&ledger, "peering doctor", 0, "no peering connections");
+
+        decoy.kill();
+        server.eventually("consul doctor || true", "agent decoy does not respond");
+        check("doctor TOKEN -all", 0, "partition finance");
+
+        ledger.ok(MAINTENANCE);
+        for command in ["doctor TOKEN -all", "troubleshoot traffic TOKEN", trace] {
+            check(command, 1, "maintenance");
+        }
+    });
 }

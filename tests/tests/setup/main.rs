@@ -1,5 +1,6 @@
 //! Tests of the commands that set up clusters and services, on hosts in network namespaces.
 
+mod administrator;
 mod backup;
 mod certificates;
 mod connect_run;
@@ -23,4 +24,5 @@ mod processes;
 mod quick_start;
 mod released;
 mod secrets;
+mod teams;
 mod withdrawal;

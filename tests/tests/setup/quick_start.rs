@@ -97,10 +97,10 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
 
 fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     for (host, command, advice) in [
-        ("west-2", "peering doctor", "that ran `consul cluster init`"),
+        ("west-2", "peering list", "that ran `consul cluster init`"),
         ("west-2", "doctor -http-addr 127.0.0.1:9", "`join` to start it"),
         ("east-2", "peering generate-token -name west", "that ran `consul cluster init`"),
-        ("west-2", "troubleshoot call web peer:east/api", "tokens/service-web.token"),
+        ("west-2", "troubleshoot call web peer:east/api", "through upstream"),
         ("east-1", "troubleshoot call web peer:east/api", "this cluster is east itself"),
         ("west-2", "connect run api -port 9001", "only for web"),
         ("east-1", "peering establish -name east -peering-token PEERING_TOKEN", "other cluster"),

@@ -5,7 +5,7 @@
 //! 1. [`Method::parse`] turns the stored configuration of an auth method into typed settings.
 //! 2. The settings validate the caller's credentials and produce its [`Attributes`].
 //! 3. [`apply_binding_rules`] evaluates the binding rules against those attributes, which yields
-//!    the grants and roles of the new token.
+//!    the grants and roles of the new token. [`token_tenancy`] chooses its namespace.
 //!
 //! This crate does no I/O. It builds requests to identity providers and parses their responses; the
 //! server sends the requests, and the `pki` crate verifies signatures.
@@ -22,6 +22,7 @@ mod intro_token;
 mod jwt;
 mod kubernetes;
 mod method;
+mod namespace_rules;
 mod oidc;
 mod signing_key;
 mod token_name;
@@ -37,6 +38,7 @@ pub use intro_token::IntroTokenRules;
 pub use jwt::{Jwt, JwtSettings, KeySource, SUPPORTED_ALGORITHMS};
 pub use kubernetes::{KubernetesSettings, ServiceAccount};
 pub use method::{METHOD_TYPES, Method};
+pub use namespace_rules::token_tenancy;
 pub use oidc::{ClientAuth, OidcLogin, OidcSettings};
 pub use signing_key::{KeySet, SigningKey};
 pub use token_name::{check_token_name_format, token_name};

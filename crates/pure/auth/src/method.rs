@@ -8,7 +8,7 @@ use syntax::{
 
 use super::{
     Attributes, AwsIamSettings, JwtSettings, KeySource, KubernetesSettings, OidcSettings,
-    check_token_name_format,
+    check_token_name_format, namespace_rules::check_namespace_rules,
 };
 use model::acl::{AuthMethod, InvalidObject};
 
@@ -94,6 +94,9 @@ impl Method {
         };
         checked
             .and_then(|()| check_token_name_format(method, &parsed.blank_attributes()))
+            .and_then(|()| {
+                check_namespace_rules(method, parsed.blank_attributes()).map_err(InvalidObject)
+            })
             .map_err(|reason| InvalidObject(format!("Invalid Auth Method: {reason}")))?;
         Ok(parsed)
     }

@@ -12,6 +12,7 @@ const ADDED_BY_PROCONSUL: &[&str] = &[
     "acl.enforce_host_node",
     "acl.enforce_mesh_gateway_permission",
     "acl.enforce_name_spelling",
+    "acl.infer_tenancy",
     "agent_ca",
     "backup",
     "disable_server_admission",

@@ -124,7 +124,10 @@ pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
     let first = candidate_splits(labels, srv)
         .filter(has_complete_suffix)
         .find_map(|split| split.to_lookup());
-    first.or_else(|| candidate_splits(labels, srv).find_map(|split| split.to_lookup()))
+    first
+        .or_else(|| candidate_splits(labels, srv).find_map(|split| split.to_lookup()))
+        // This form has no keywords, so it must not displace any other reading of the name.
+        .or_else(|| candidate_splits(labels, srv).find_map(|split| split.to_positional_lookup()))
 }
 
 /// Iterates over all candidate splits, starting at the rightmost keyword.
@@ -144,6 +147,18 @@ fn candidate_splits<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item 
 }
 
 impl NameSplit<'_> {
+    /// Parses a suffix of the form `<namespace>.<datacenter>`, as Consul Enterprise does.
+    fn to_positional_lookup(&self) -> Option<ParsedName> {
+        let Self { parts, kind, suffix } = *self;
+        let &[namespace, datacenter] = suffix else { return None };
+        if !matches!(kind, LookupKind::Service | LookupKind::Connect | LookupKind::Ingress)
+            || suffix.chunks(1).any(Location::is_bare_keyword)
+        {
+            return None;
+        }
+        NameSplit { parts, kind, suffix: &[namespace, "ns", datacenter, "dc"] }.to_lookup()
+    }
+
     fn to_lookup(&self) -> Option<ParsedName> {
         let Self { parts, kind, suffix } = *self;
         let last = (*parts.last()?).to_owned();

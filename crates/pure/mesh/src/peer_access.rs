@@ -276,7 +276,10 @@ impl Rule {
     pub fn short_name(&self) -> String {
         let namespace = self.tenancy.namespace().clone();
         let destination = QualifiedName { namespace, name: (&self.destination).into() };
-        format!("peer:{}/{} => {destination}", self.source.peer, source_of(self))
+        let caller = source_of(self);
+        let mut source = model::FullName::in_namespace(&caller.namespace, &caller.name);
+        source.peer = &self.source.peer;
+        format!("{} => {destination}", source.short())
     }
 }
 

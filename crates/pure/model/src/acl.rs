@@ -20,12 +20,14 @@ mod binding_rule;
 mod object_macro;
 
 mod builtin;
+mod namespace_management;
+mod request_tenancy;
 mod settings;
 
-pub use auth_method::{AuthMethod, MethodConfig};
+pub use auth_method::{AuthMethod, MethodConfig, NamespaceRule};
 pub use authorization::{
-    ANONYMOUS, Access, Authorizer, ConsulRules, DefaultPolicy, Level, MissingPermission, Names,
-    Permission, Required, Resource, RewrittenPolicy, Rules, RulesError,
+    ANONYMOUS, Access, Authorizer, ConsulRules, DefaultPolicy, ImpliedAccess, Level,
+    MissingPermission, Names, Permission, Required, Resource, RewrittenPolicy, Rules, RulesError,
 };
 pub use binding_rule::BindingRule;
 pub use builtin::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, builtin_policies};
@@ -36,6 +38,7 @@ pub use name::{
     RESERVED_ID_PREFIX, is_uuid, is_valid_identity_name, is_valid_role_name, validate_policy_name,
 };
 pub use policy::Policy;
+pub use request_tenancy::{RequestTenancy, Subject, TenancyInference};
 pub use role::Role;
 pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};

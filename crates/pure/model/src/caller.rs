@@ -1,7 +1,7 @@
 //! The originator of a request. Every query, command and operation carries a [`Caller`], so that
 //! authorization is centralized.
 
-use crate::Secret;
+use crate::{Secret, Str};
 
 /// The originator of a cluster request.
 ///
@@ -18,6 +18,9 @@ pub enum Caller {
     Agent,
     /// A server of this cluster performing internal work, such as leader tasks.
     Server,
+    /// The agent of a server, reading the mesh of one partition from its own store to diagnose it
+    /// for a joined host. Other partitions are filtered out, and other agents see it as anonymous.
+    PartitionReader(Str),
 }
 
 impl Caller {
@@ -28,7 +31,7 @@ impl Caller {
     pub const fn token(&self) -> Option<&Secret<String>> {
         match self {
             Self::Client(token) => token.as_ref(),
-            Self::Recovery | Self::Agent | Self::Server => None,
+            Self::Recovery | Self::Agent | Self::Server | Self::PartitionReader(_) => None,
         }
     }
 }

@@ -23,6 +23,7 @@
 //! redacted in `Debug` and cannot be serialized as JSON.
 
 mod buffered;
+mod full_name;
 mod host_id;
 mod indexed;
 mod label;
@@ -47,6 +48,7 @@ pub mod secret;
 pub mod service_list;
 pub mod shuffle;
 pub mod tenancy;
+pub mod tenancy_version;
 pub mod time;
 
 pub mod acl;
@@ -86,6 +88,7 @@ pub use config_entry::ConfigEntry;
 pub use coordinate::NodeCoordinate;
 pub use elapsed::Elapsed;
 pub use event::UserEvent;
+pub use full_name::{FullName, InvalidFullName};
 pub use indexed::Indexed;
 pub use keyring::{GossipKey, Keyring};
 pub use kv::KvEntry;

@@ -12,6 +12,28 @@ use crate::{
     tenancy::{DEFAULT, default_name},
 };
 
+/// Rules of the policy that `consul partition bootstrap` creates in a partition.
+pub const PARTITION_MANAGEMENT_RULES: &str = r#"acl = "write"
+mesh = "write"
+operator = "write"
+peering = "write"
+agent_prefix "" { policy = "write" }
+query_prefix "" { policy = "write" }
+namespace "default" {
+  node_prefix "" { policy = "write" }
+}
+namespace_prefix "" {
+  acl = "write"
+  key_prefix "" { policy = "write" }
+  node_prefix "" { policy = "read" }
+  service_prefix "" {
+    policy = "write"
+    intentions = "write"
+  }
+  session_prefix "" { policy = "write" }
+}
+"#;
+
 /// An admin partition, with its own nodes, services, keys, config entries and peerings. The fields
 /// match Consul's Go client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

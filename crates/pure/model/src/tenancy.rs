@@ -100,13 +100,3 @@ impl QualifiedName {
         Self { namespace: default_name(), name: name.into() }
     }
 }
-
-impl fmt::Display for QualifiedName {
-    /// Formats as `web`, or as `team/web` outside the default namespace.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if &*self.namespace != DEFAULT {
-            write!(f, "{}/", self.namespace)?;
-        }
-        f.write_str(&self.name)
-    }
-}

@@ -215,7 +215,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::PartitionDelete { name } => tenancy::delete_partition(tx, name),
         Command::NamespacePut { namespace, create } => {
-            tenancy::put_namespace(tx, namespace, *create)
+            acl::put_namespace_with_policy(tx, namespace, *create)
         }
         Command::NamespaceDelete { tenancy } => tenancy::delete_namespace(tx, tenancy),
         Command::TenancyCleanup { partition, namespace } => {

@@ -25,7 +25,7 @@ pub enum ApplyError {
     UnknownPartition(Str),
     /// The target namespace does not exist.
     #[error(
-        "namespace \"{namespace}\" does not exist in partition \"{partition}\"; create it first: consul namespace create -name {namespace}"
+        "namespace \"{namespace}\" does not exist in partition \"{partition}\"; create it first: consul namespace create -name {namespace} -partition {partition}"
     )]
     UnknownNamespace { partition: Str, namespace: Str },
     /// A write targets a partition or namespace that is being deleted.

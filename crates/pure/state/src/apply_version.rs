@@ -31,11 +31,18 @@ pub const REMOVALS_VERSION: u32 = 9;
 /// removal lasts for its period in log time too.
 pub const RUNNING_TIME_VERSION: u32 = 10;
 
+/// First version in which a removal by a partition's administrator is confined to that partition.
+pub(crate) const CONFINED_REMOVALS_VERSION: u32 = 10;
+
 /// First version with peering terms, and with peering tokens that expire.
 pub const TERMS_VERSION: u32 = 9;
 
 /// First version in which a restore keeps ended peering tokens, lifted terms and deletions.
 pub(crate) const PEERING_HISTORY_VERSION: u32 = 10;
+
+/// First version in which a partition's policy may cover its namespaces, auth methods have
+/// namespace rules, and a new namespace gets the policy `namespace-management`.
+pub(crate) const PARTITION_ACLS_VERSION: u32 = 10;
 
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
@@ -213,6 +220,9 @@ commands! {
 impl Command {
     /// Returns the apply version that introduced the command, or a feature that it uses.
     pub fn since(&self) -> u32 {
+        if matches!(self, Self::Acl(command) if command.spans_namespaces()) {
+            return PARTITION_ACLS_VERSION;
+        }
         let has_header_limit = match self {
             Self::ConfigPut { entry: ConfigEntry::ServiceDefaults(entry), .. } => {
                 entry.max_request_headers_kb.is_some()
@@ -253,6 +263,9 @@ impl Command {
         if matches!(self, Self::CaInitialise(ca) | Self::CaReplace { ca, .. } if ca.vault.is_some())
         {
             return VAULT_CA_VERSION;
+        }
+        if matches!(self, Self::Removal(model::join::RemovalChange::Remove(it)) if it.is_confined) {
+            return CONFINED_REMOVALS_VERSION;
         }
         if matches!(self, Self::PeeringGenerate { expires_at: Some(_), .. }) {
             return TERMS_VERSION;

@@ -228,6 +228,24 @@ impl PartitionExports<'_, '_> {
         patterns
     }
 
+    /// Returns the lowercase names that are exported to the partition `consumer`, by namespace and
+    /// without expanding `*`.
+    pub(crate) fn patterns_for_partition(
+        &self,
+        consumer: &Str,
+    ) -> BTreeMap<Str, BTreeSet<ServiceName>> {
+        let mut resolver = ConsumerResolver::new(self.reader, self.partition);
+        let consumer = GroupMember::partition(consumer);
+        let mut patterns: BTreeMap<Str, BTreeSet<ServiceName>> = BTreeMap::new();
+        for export in self.services() {
+            if resolver.listed_members(export).contains(&consumer) {
+                let namespace = export.namespace.to_ascii_lowercase().into();
+                patterns.entry(namespace).or_default().insert(export.name.folded());
+            }
+        }
+        patterns
+    }
+
     /// Returns `true` if a service is exported to the partition `consumer`, by name or by `*`.
     pub(crate) fn is_exported_to(
         &self,

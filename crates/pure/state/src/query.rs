@@ -30,6 +30,7 @@ mod denied_hosts;
 mod filter;
 mod gateway;
 mod host_tokens;
+mod implied_access;
 mod import_quota;
 mod intention;
 mod join;
@@ -72,6 +73,7 @@ pub use self::{
     filter::{AclFilter, Filter},
     gateway::*,
     host_tokens::*,
+    implied_access::implied_access,
     import_quota::*,
     intention::*,
     join::*,
@@ -83,7 +85,7 @@ pub use self::{
     prepared_query::*,
     removals::*,
     sameness_group::*,
-    service_instances::ServiceInstances,
+    service_instances::{ServiceInstances, dialable_instances, dialable_registrations},
     session::*,
     tenancy::*,
     visibility::AclVisible,

@@ -71,6 +71,9 @@ pub struct ClusterReport {
     pub status: Status,
     /// Node name of the agent that made the report.
     pub agent: String,
+    /// The part of the cluster that was checked besides the servers, unless it is the whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// Node name of the leader.
     pub leader: Option<String>,
     /// Number of voters that can fail without loss of quorum; `None` without a leader.
@@ -210,7 +213,7 @@ pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
-/// Returns the flag that selects a partition, with a leading space, or nothing for the default.
+/// Returns the flag that selects a partition, with a leading space.
 fn partition_flag(partition: &str) -> String {
     crate::commands::tenancy_flag("partition=", partition)
 }

@@ -36,7 +36,7 @@ pub use gather::DestinationQuery;
 pub use no_reply::{NoReply, Unchecked};
 pub use reachability::{DialResult, GatewayDials, Reachability};
 pub use wording::Subject;
-pub(crate) use wording::{in_full, service_in, service_name};
+pub(crate) use wording::{service_in, service_name};
 
 #[cfg(test)]
 mod tests;

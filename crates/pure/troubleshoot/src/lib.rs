@@ -10,7 +10,7 @@ pub mod call;
 pub mod certificates;
 pub mod clock;
 pub mod cluster;
-mod commands;
+pub mod commands;
 pub mod destination;
 mod extensions;
 mod health;

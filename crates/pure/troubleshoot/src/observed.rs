@@ -131,6 +131,26 @@ fn takes_part(reader: &Reader<'_>, proxy: &NodeService, key: &FlowKey) -> bool {
     }
 }
 
+/// Returns `true` if the caller may read every proxy of a namespace, and all of their calls.
+pub(crate) fn sees_namespace(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    partition: &Str,
+    namespace: &Str,
+) -> bool {
+    let flow_counts = |reader: &Reader<'_>| -> Vec<Option<usize>> {
+        let proxies = all_proxies(reader, partition);
+        let own = proxies.iter().filter(|it| it.service.namespace == *namespace);
+        own.map(|it| Some(last_traffic(reader, leader, it)?.flows.len())).collect()
+    };
+    // Without this permission, the result would tell whether another team's namespace is in use.
+    let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+    let all =
+        Permission { resource: Resource::Service, access: Read, names: Names::Every, tenancy };
+    is_allowed(reader, |acl| acl.allows(&all))
+        && flow_counts(reader) == flow_counts(&Reader::new(reader.store()))
+}
+
 /// Returns the sidecars and gateways of a partition that the caller may read.
 pub(crate) fn all_proxies(reader: &Reader<'_>, partition: &str) -> Vec<CheckServiceNode> {
     let of_kind = |kind| reader.query(&InstancesOfKind { scope: Scope::local(partition), kind });

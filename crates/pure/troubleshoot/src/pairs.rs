@@ -29,7 +29,7 @@ pub(crate) use self::finding::at_local_gateway;
 pub use self::{finding::explain, settings::Settings, verdict::Verdict};
 use crate::{
     health::{gets_calls, mesh_endpoints_query},
-    observed::{all_proxies, is_stale, last_traffic},
+    observed::{all_proxies, is_stale, last_traffic, sees_namespace},
     proxies::ProxyStatusQuery,
     report::{Code, Finding, Status},
     traffic::{Assessment, Hop, assess},
@@ -266,6 +266,9 @@ pub struct TrafficList {
     pub proxies: usize,
     /// Number of the `proxies` that report none, or only some, of their calls.
     pub proxies_not_reporting: usize,
+    /// `true` if ACLs filtered the result, but hid no proxy or call of the selected namespace.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub namespace_complete: bool,
 }
 
 impl TrafficList {
@@ -427,6 +430,9 @@ impl Query for TrafficQuery {
             pairs_without_peer_reply: u32::try_from(without_reply).unwrap_or(u32::MAX),
             proxies: all.proxies,
             proxies_not_reporting: all.unreported.len(),
+            namespace_complete: reader.filtered_by_acls()
+                && !self.namespace.is_empty()
+                && sees_namespace(reader, leader, &self.partition, &self.namespace),
         }
     }
 

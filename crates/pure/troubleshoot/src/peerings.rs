@@ -202,7 +202,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         imports::add_upstreams(input, &upstreams, &mut found);
         exports::add_findings(input, &exports, &calls.working, &mut found);
         shared_credentials::add_findings(&reader, input, &mut found);
-        addresses::add_findings(&input.observed.dials, &mut found);
+        addresses::add_findings(&input.observed.dials, &calls.reached, &mut found);
         let is_ok = found.conclusive.iter().all(|(it, _)| is_informational(it));
         if is_ok { Verdict::Ok } else { Verdict::Impaired }
     });

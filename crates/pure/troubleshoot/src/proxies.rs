@@ -241,10 +241,8 @@ impl ProxyReport {
     fn start_arguments(&self) -> String {
         let gateway = self.kind.as_str().strip_suffix("-gateway");
         let gateway = gateway.map(|kind| format!("-gateway {} ", quoted(kind)));
-        let namespace = (&*self.namespace != model::tenancy::DEFAULT)
-            .then(|| format!("-namespace {} ", quoted(&self.namespace)));
-        let flags: String = gateway.into_iter().chain(namespace).collect();
-        format!("{flags}-proxy-id {}", quoted(&self.id))
+        let flags = crate::commands::tenancy_flags(&self.partition, &self.namespace);
+        format!("{}-proxy-id {}{flags}", gateway.unwrap_or_default(), quoted(&self.id))
     }
 }
 

@@ -156,12 +156,15 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             ),
             "when you have reviewed those entries and replaced those keys",
         );
-        findings.push(finding.command("consul config list -kind proxy-defaults"));
+        let flag = tenancy_flag("partition", &removal.partition);
+        findings.push(finding.command(format!("consul config list -kind proxy-defaults{flag}")));
     }
-    if removal.kind != RemovalKind::Removed && !removal.services.is_empty() {
+    let drains = removal.kind == RemovalKind::Removed;
+    if (!drains || removal.is_confined) && !removal.services.is_empty() {
+        let ends = if drains { "other partitions" } else { "services" };
         let finding = gap(
             Code::RemovalOpenConnections,
-            format!("The open connections of {node} to and from services are not closed"),
+            format!("The open connections of {node} to and from {ends} are not closed"),
             "when either end closes them",
         );
         let partition = tenancy_flag("partition", &removal.partition);
@@ -249,7 +252,8 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             format!("{node} may still have a management token from `consul cluster login`"),
             &format!("at {expiration}, when the token expires"),
         );
-        let command = format!("consul acl token delete -accessor-id {}", quoted(accessor));
+        let flags = crate::commands::tenancy_flags("", "");
+        let command = format!("consul acl token delete{flags} -accessor-id {}", quoted(accessor));
         findings.push(finding.command(command));
     }
     RemovalReport { settled, findings }

@@ -56,7 +56,21 @@ impl RenderContext<'_> {
 
     /// Returns the URL of a page that shows data imported from `peer`.
     pub(crate) fn href_in_peer(&self, peer: &str, path: &str) -> String {
-        format!("{}{}{path}", self.shell.base, self.location().prefix(peer))
+        let location = self.location();
+        // A page of imported data may be in a namespace that only the peer has.
+        if peer.is_empty()
+            && !location.peer.is_local()
+            && !self.data.tenancies.has_namespace(&location.tenancy.namespace)
+        {
+            return self.href_in(Tenancy::of_partition(&location.tenancy.partition), path);
+        }
+        format!("{}{}{path}", self.shell.base, location.prefix(peer))
+    }
+
+    /// Returns the URL of a page in a namespace of the page's partition, or of its `peer`.
+    pub(crate) fn href_in_namespace(&self, peer: &str, namespace: &str, path: &str) -> String {
+        let prefix = self.location().in_namespace(namespace).prefix(peer);
+        format!("{}{prefix}{path}", self.shell.base)
     }
 
     /// Returns the URL of a page in another partition or namespace.
@@ -76,6 +90,11 @@ impl RenderContext<'_> {
 
     pub(crate) fn service_url(&self, peer: &str, name: &str) -> String {
         self.href_in_peer(peer, &format!("services/{}", url::encode_segment(name)))
+    }
+
+    /// Returns the URL of a service that may be in another namespace than the page.
+    pub(crate) fn service_url_in(&self, peer: &str, namespace: &str, name: &str) -> String {
+        self.href_in_namespace(peer, namespace, &format!("services/{}", url::encode_segment(name)))
     }
 
     pub(crate) fn node_url(&self, peer: &str, name: &str) -> String {

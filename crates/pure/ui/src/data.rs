@@ -201,7 +201,7 @@ impl Page {
         let permissions = PagePermissions::read(reader, self);
         // A partition's login page is for callers that cannot see the partition yet.
         if self.topic != PageKind::Login
-            && let Some((kind, name)) = tenancies.find_unknown(&self.location.tenancy)
+            && let Some((kind, name)) = tenancies.find_unknown(&self.location)
         {
             let absent = PageData::without_store(self.clone(), not_found(kind, name), now);
             return PageData { tenancies, permissions, ..absent };
@@ -237,7 +237,9 @@ impl Page {
                 Body::Intentions(Intentions::read(reader, &self.location, draft))
             }
             PageKind::Exports { peer } => match peers.iter().find(|row| row.name.matches(peer)) {
-                Some(row) => Body::Exports(Exports::read(reader, &self.location, &row.name)),
+                Some(row) => {
+                    Body::Exports(Exports::read(reader, &self.location, &tenancies, &row.name))
+                }
                 None => not_found("peer", peer),
             },
             PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => {

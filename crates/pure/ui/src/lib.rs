@@ -18,7 +18,7 @@
 //!
 //! Other routes:
 //!
-//! * `GET {base}` redirects to [`Page::home`].
+//! * `GET {base}` redirects to [`Page::home`] of a tenancy that the caller can read.
 //! * `GET {base}assets/NAME` serves an [`asset`].
 //! * `GET {base}live?page=PATH&mark=MARK` streams live updates as a `text/event-stream`.
 //! * A page's URL with `report=KIND` serves the page with a diagnostic [`report`] in it.

@@ -1,6 +1,9 @@
 //! The datacenter, partition, namespace and peer that a page refers to.
 
-use model::{PeerName, Scope, ServiceName, Str, Tenancy, tenancy::DEFAULT};
+use model::{
+    PeerName, Scope, ServiceName, Str, Tenancy,
+    tenancy::{DEFAULT, QualifiedName},
+};
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 use troubleshoot::topology::ServiceRef;
@@ -25,6 +28,12 @@ impl PageLocation {
     /// Returns the service of this name in the page's tenancy and cluster.
     pub(crate) fn service(&self, name: &ServiceName) -> ServiceRef {
         ServiceRef::new(&self.peer, &self.tenancy.partition, &self.tenancy.namespace, name)
+    }
+
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Self {
+        let mut location = self.clone();
+        location.tenancy.namespace = namespace.into();
+        location
     }
 
     /// Parses the location from the leading path segments and removes those segments from `parts`.
@@ -106,6 +115,11 @@ pub(crate) enum TenancyLevel {
     Partition,
     /// Namespace level, for an object that belongs to one namespace.
     Namespace,
+}
+
+/// Formats a service's name as `web`, or as `team/web` outside the default namespace.
+pub(crate) fn full_name(namespace: &str, name: &str) -> String {
+    QualifiedName { namespace: namespace.into(), name: name.into() }.to_string()
 }
 
 fn non_default_name(name: &str) -> &str {

@@ -8,7 +8,7 @@ mod list;
 mod mesh;
 mod path;
 
-use model::Str;
+use model::{Str, Tenancy};
 use serde::{Deserialize, Serialize};
 
 pub use self::mesh::MeshPage;
@@ -95,9 +95,10 @@ pub struct IntentionDraft {
 }
 
 impl Page {
-    /// Returns the path of the start page.
-    pub fn home(datacenter: &str) -> String {
-        format!("{}/services", url::encode_segment(datacenter))
+    /// Returns the path of a tenancy's start page.
+    pub fn home(datacenter: &str, tenancy: Tenancy) -> String {
+        let location = PageLocation { datacenter: datacenter.into(), tenancy, peer: "".into() };
+        location.prefix("") + "services"
     }
 
     /// Parses the percent-encoded path after [`crate::Shell::base`] and the query. Returns `None`

@@ -31,7 +31,7 @@ use futures_util::{
 };
 use mesh::planner::Implementation;
 use metrics::Metrics;
-use model::{Scope, Secret, Str, acl::ANONYMOUS_SECRET};
+use model::{Caller, Scope, Secret, Str, acl::ANONYMOUS_SECRET};
 use pki::ListenerTls;
 use proxy_config::{
     AdsStream, CatalogProxy, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource, ReportKeys,
@@ -46,7 +46,11 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Request, Status, Streaming, body::Body, server::NamedService, service::Routes};
-use xds::{bootstrap::CREDENTIAL_KEY, proto::DeltaDiscoveryRequest, traffic::AGENT_CLUSTER};
+use xds::{
+    bootstrap::CREDENTIAL_KEY,
+    proto::{DeltaDiscoveryRequest, Node},
+    traffic::AGENT_CLUSTER,
+};
 
 use self::{
     balancer::{BalancedStream, Balancer, DRAIN_INTERVAL},
@@ -190,12 +194,11 @@ impl AdsContext {
             + first.resource_names_unsubscribe.len()
             + first.initial_resource_versions.len();
         permit.charge(names * DECODED_NAME_BYTES);
-        let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
-            self.warn(&format!("xDS stream rejected: {}", status.message()))
-        })?;
         // Release the permit before waiting for a leader. After a crash all proxies behind one
         // address wait at once, and would exceed `MAX_OPENING_STREAMS`.
         drop(opening);
+        let caller = self.admission.tokens.caller(token);
+        let proxy = Box::pin(self.identify_proxy(first.node.take(), &caller)).await?;
         let balanced = self.admit_movable(&proxy.source).await?;
         if is_unauthenticated && !client.is_local && !client.is_verified {
             let credential = metadata.get(CREDENTIAL_KEY).and_then(|value| value.to_str().ok());
@@ -219,7 +222,7 @@ impl AdsContext {
             self.stopping.run_until_cancelled(timeout(REGISTRATION_TIMEOUT, registered)).await;
         }
         let watch = self.configs.watch(
-            self.admission.tokens.caller(token),
+            caller,
             proxy.source.clone(),
             Implementation::Envoy,
             proxy.software.clone(),
@@ -318,6 +321,23 @@ impl AdsContext {
             }
             sleep(DRAIN_INTERVAL).await;
         }
+    }
+
+    /// Identifies the proxy of a stream. An invalid token is rejected later, by the stream's watch.
+    async fn identify_proxy(
+        &self,
+        node: Option<Node>,
+        caller: &Caller,
+    ) -> Result<ConnectedProxy, Status> {
+        let cluster = &self.admission.cluster;
+        if self.has_acls {
+            cluster.prepare(caller).await;
+        }
+        let identity = cluster.identify(caller).ok();
+        let proxy = node::identify(node, self.local.node(), |request| {
+            identity.map_or_else(|| request.fallback(), |it| it.last_resolved().tenancy_of(request))
+        });
+        proxy.inspect_err(|status| self.warn(&format!("xDS stream rejected: {}", status.message())))
     }
 
     fn warn(&self, message: &str) {

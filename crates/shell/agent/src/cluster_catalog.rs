@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use model::{
     Caller, ConfigEntry, Node, NodeName, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
-    tenancy::ALL_NAMESPACES,
+    tenancy::ALL_NAMESPACES, tenancy_version::TenancyVersion,
 };
 use parking_lot::Mutex;
 use server::{ClusterClient, ReadOptions, RpcError};
@@ -153,6 +153,14 @@ impl Catalog for ClusterCatalog {
 
     fn has_partition(&self) -> bool {
         self.cluster.require_partition(&self.local.node().partition).is_ok()
+    }
+
+    fn tenancy_version(&self, tenancy: &Tenancy) -> Option<TenancyVersion> {
+        self.cluster.tenancy_version(tenancy)
+    }
+
+    async fn refresh_tenancies(&self) {
+        self.cluster.refresh_tenancies().await;
     }
 
     fn has_acls(&self) -> bool {

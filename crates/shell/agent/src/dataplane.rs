@@ -158,7 +158,7 @@ impl Dataplane {
             let value = metadata.get(key).map(|value| value.as_encoded_bytes());
             String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
         });
-        let tenancy = tenancy::parse(&self.server, &partition, &namespace)?;
+        let tenancy = tenancy::parse(&self.server, None, &partition, &namespace)?;
         // Resolve the token without rejecting a bad one. Only the lookups that need the token then
         // fail, and names in other domains keep resolving.
         self.admission.cluster.prepare(&caller).await;

@@ -26,6 +26,7 @@ mod registrant;
 mod registry;
 mod reserved;
 mod tag_override;
+mod tenancies;
 
 mod diff;
 
@@ -34,6 +35,7 @@ mod central;
 
 mod shared;
 
+mod deletion;
 mod files;
 mod health;
 mod maintenance;

@@ -35,6 +35,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use hyper::client::conn::http1::SendRequest;
+use model::tenancy::DEFAULT;
 use rustls::ClientConfig;
 
 /// A client for one agent. It does not connect until the first request.
@@ -81,6 +82,40 @@ impl Client {
             "No ACL token was sent, so ACLs may hide the results; set CONSUL_HTTP_TOKEN or use \
              -token-file.",
         )
+    }
+
+    fn given_partition(&self) -> Option<&str> {
+        let given = self.options.default_params.iter().find(|(name, _)| *name == "partition");
+        given.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the partition of this client's requests. If none was given, the agent chooses it.
+    pub(crate) async fn partition(&self) -> Result<String, ClientError> {
+        if let Some(given) = self.given_partition() {
+            return Ok(given.to_lowercase());
+        }
+        let request = self.get("/v1/namespace/default").override_query("ns", DEFAULT);
+        let namespace: serde_json::Value = request.fetch().await?;
+        Ok(namespace["Partition"].as_str().unwrap_or(DEFAULT).to_owned())
+    }
+
+    /// Returns the namespace of this client's token, unless that is the default one or unknown.
+    pub(crate) async fn token_namespace(&self) -> Option<String> {
+        let token: serde_json::Value = self.get("/v1/acl/token/self").fetch().await.ok()?;
+        token["Namespace"].as_str().filter(|it| !matches!(*it, "" | DEFAULT)).map(str::to_owned)
+    }
+
+    /// Fails if the agent is not in the given partition. A host's files are named without the
+    /// partition, so a command for another one would change those of a service of the same name.
+    pub(crate) async fn require_agent_partition(&self) -> Result<(), ClientError> {
+        if self.given_partition().is_none() {
+            return Ok(());
+        }
+        match self.get("/v1/agent/services").override_query("ns", DEFAULT).send_ok().await {
+            Err(error @ ClientError::Status { code: 400, .. }) => Err(error),
+            // The command's own requests explain other errors better.
+            _ => Ok(()),
+        }
     }
 
     /// Closes the connection that is kept for the next request.

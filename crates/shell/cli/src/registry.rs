@@ -172,6 +172,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::group(operator::USAGE),
     CommandEntry::command::<operator::UsageInstances>(),
     CommandEntry::group(Partition::GROUP),
+    CommandEntry::command::<acl::PartitionBootstrap>(),
     CommandEntry::command::<tenancy::Create<Partition>>(),
     CommandEntry::command::<tenancy::Delete<Partition>>(),
     CommandEntry::command::<tenancy::List<Partition>>(),

@@ -61,6 +61,22 @@ impl Invocation<'_> {
             .map_err(|error| Failure::new(format!("Error connecting to Consul agent: {error}")))
     }
 
+    /// Like [`Self::client`], but uses the flags from `fallback` if no token is given or saved.
+    pub(crate) fn client_or(
+        &self,
+        flags: &ClientFlags,
+        fallback: impl FnOnce(&ClientFlags, &Environment) -> Option<ClientFlags>,
+    ) -> Result<Client, Failure> {
+        let client = self.client(flags)?;
+        if client.has_token() || flags.gives_token(self.environment) {
+            return Ok(client);
+        }
+        match fallback(flags, &*self.environment) {
+            Some(flags) => self.client(&flags),
+            None => Ok(client),
+        }
+    }
+
     /// Like [`Self::client`], but returns the raw error so that the caller can add its own prefix.
     pub(crate) fn try_client(&self, flags: &ClientFlags) -> Result<Client, ClientError> {
         ClientOptions::resolve(flags, self.environment).and_then(Client::new)

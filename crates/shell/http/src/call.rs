@@ -22,10 +22,12 @@ use crate::{
     api::HttpApi,
     error::HttpError,
     request::{
+        assumed_tenancy::AssumedTenancy,
         body::{self, BodyError, ReceivedBody},
         read_options::require_datacenter,
         scope::ScopeResolver,
-        tenancy::RequestedTenancy,
+        subject,
+        tenancy::{NameSource, RequestedTenancy},
         upload::Upload,
     },
     response::{
@@ -53,6 +55,11 @@ pub(crate) struct Call {
     pub(crate) address: Option<IpAddr>,
     /// The client and its ACL token.
     pub(crate) caller: Caller,
+    /// The caller's identity at the start of the request, if it may supply an omitted partition or
+    /// namespace. A change of permissions therefore never moves a running request.
+    pub(crate) tenancy_source: Option<Arc<Identity>>,
+    /// Set if `tenancy_source` is unresolved.
+    pub(crate) assumed_tenancy: Option<Arc<AssumedTenancy>>,
     /// The buffered body; empty for methods without one.
     pub(crate) body: ReceivedBody,
     /// The streaming body, used instead of `body` by endpoints that accept a snapshot archive.
@@ -95,12 +102,27 @@ impl Call {
 
     /// Resolves the partition, namespace and peer that the request addresses.
     pub(crate) fn scope(&self) -> ScopeResolver<'_> {
-        ScopeResolver {
+        let mut scope = ScopeResolver {
             agent: self.api.agent(),
             requested: &self.requested_tenancy,
             peer: self.peer(),
             is_read: self.method == Method::GET,
+            endpoint_path: self.endpoint_path,
+            caller: &self.caller,
+            token: None,
+            assumed: self.assumed_tenancy.as_deref(),
+        };
+        let Some(identity) = self.tenancy_source.as_deref() else { return scope };
+        let is_peer_read = scope.is_read && !scope.peer.is_empty();
+        scope.token = Some((identity, subject::of_endpoint(self.endpoint_path, is_peer_read)));
+        for parameter in ["source", "destination"] {
+            let name = self.params.get(parameter);
+            if name.contains('/') && !name.starts_with("peer:") {
+                let part = |position| name.rsplit('/').nth(position).unwrap_or_default();
+                scope = scope.beside([2, 1].map(|it| (NameSource::Query(parameter), part(it))));
+            }
         }
+        scope
     }
 
     /// Shorthand for [`ScopeResolver::partition`].

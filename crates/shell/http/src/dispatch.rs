@@ -11,13 +11,16 @@ mod large_body;
 pub(crate) mod logged_path;
 pub(crate) mod rate_limit;
 
-use std::{pin::Pin, time::Instant};
+use std::{pin::Pin, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, request::Parts};
 use hyper::body::Body;
 use metrics::Series;
-use model::{Caller, acl::DefaultPolicy};
+use model::{
+    Caller,
+    acl::{DefaultPolicy, Subject},
+};
 use server::RpcError;
 
 use self::audit::ClientAddress;
@@ -27,8 +30,9 @@ use crate::{
     endpoint::{BodyType, Endpoint, HandlerFuture, RouteMatch, UNKNOWN_ENDPOINT},
     error::HttpError,
     request::{
+        assumed_tenancy::AssumedTenancy,
         body::{MAX_JSON_BYTES, ReceivedBody, receive},
-        datacenter_alias,
+        datacenter_alias, subject,
         tenancy::RequestedTenancy,
         token,
         upload::Upload,
@@ -188,12 +192,15 @@ impl HttpApi {
         // This handler checks the token itself, so that it can explain a denial.
         let is_standby_restore = matches!(endpoint.body_type, BodyType::Archive)
             && self.agent().server().is_some_and(|it| !it.standby().is_serving());
+        let needs_identity = cluster.acls_enabled()
+            && !is_standby_restore
+            && (!endpoint.skips_token_check
+                || subject::of_endpoint(endpoint.path, false) != Subject::Public);
         // A server that knows the token needs no help from the cluster to resolve it.
-        let is_resolved = !cluster.acls_enabled()
-            || endpoint.skips_token_check
-            || is_standby_restore
-            || self.agent().server().is_some() && cluster.identify(&caller).is_ok();
-        let call = Call {
+        let server = self.agent().server().filter(|_| needs_identity);
+        let identity = server.and_then(|_| cluster.identify(&caller).ok());
+        let is_resolved = !needs_identity || identity.is_some();
+        let mut call = Call {
             api: self.clone(),
             method: parts.method,
             endpoint_path: endpoint.path,
@@ -204,23 +211,73 @@ impl HttpApi {
             headers: parts.headers,
             address: parts.extensions.get::<ClientAddress>().map(|client| client.0.ip()),
             caller,
+            tenancy_source: identity.filter(|it| it.supplies_tenancy()),
+            assumed_tenancy: None,
             body: ReceivedBody::Complete(Bytes::new()),
             upload: None,
         };
-        let lacks_tenancy = call.scope().may_be_unknown_here();
-        if is_resolved && !lacks_tenancy {
+        if is_resolved && !call.scope().may_be_unknown_here() {
             return Ok(Self::run_handler(endpoint, call, body));
         }
         Ok(Box::pin(async move {
             if !is_resolved {
                 Box::pin(call.cluster().prepare(&call.caller)).await;
-                require_known_token(&call)?;
+                call.tenancy_source = match call.cluster().identify(&call.caller) {
+                    Ok(identity) => {
+                        let source = identity.last_resolved();
+                        let is_unknown = source.is_unresolved() && call.caller.token().is_some();
+                        (is_unknown || source.supplies_tenancy()).then(|| Arc::clone(source))
+                    }
+                    Err(_) if endpoint.skips_token_check => None,
+                    Err(error) => return Err(token_error(&call, error)),
+                };
             }
-            if lacks_tenancy {
+            if call.scope().may_be_unknown_here() {
                 call.cluster().refresh_tenancies().await;
+            }
+            if call.tenancy_source.as_ref().is_some_and(|it| it.is_unresolved()) {
+                return Self::run_with_assumed_tenancy(endpoint, call, body).await;
             }
             Self::run_handler(endpoint, call, body).await
         }))
+    }
+
+    /// Runs the handler for an unresolved token, and verifies its tenancy if the outage has ended.
+    fn run_with_assumed_tenancy<B>(
+        endpoint: &'static Endpoint,
+        mut call: Call,
+        body: B,
+    ) -> HandlerFuture
+    where
+        B: Body<Data = Bytes> + Unpin + Send + 'static,
+        B::Error: std::fmt::Display,
+    {
+        let assumed = Arc::new(AssumedTenancy::default());
+        call.assumed_tenancy = Some(Arc::clone(&assumed));
+        let api = call.api.clone();
+        let caller = call.caller.clone();
+        let replies = call.cluster().server_replies();
+        let handler = Self::run_handler(endpoint, call, body);
+        Box::pin(async move {
+            let result = handler.await;
+            let cluster = api.agent().cluster();
+            if assumed.is_empty() || cluster.server_replies() == replies {
+                return result;
+            }
+            cluster.prepare(&caller).await;
+            let Ok(identity) = cluster.identify(&caller) else { return result };
+            let is_withheld = if identity.is_unresolved() {
+                // A token that supplies a tenancy finds nothing in the fallback.
+                result.as_ref().is_ok_and(|reply| {
+                    reply.status == StatusCode::NOT_FOUND
+                        || matches!(reply.body.trim_ascii(), b"[]" | b"{}" | b"null")
+                })
+            } else {
+                assumed
+                    .is_wrong_for(&identity, api.agent().startup_config().node.partition.as_str())
+            };
+            if is_withheld { Err(AssumedTenancy::error()) } else { result }
+        })
     }
 
     /// Receives the request's body, if it has one, and runs the endpoint's handler.
@@ -260,9 +317,8 @@ impl HttpApi {
     }
 }
 
-/// Fails unless the caller's token resolves. The error explains a token that this host has rotated.
-fn require_known_token(call: &Call) -> Result<(), HttpError> {
-    let Err(error) = call.cluster().identify(&call.caller) else { return Ok(()) };
+/// Returns the error for a token that does not resolve. It explains one that this host has rotated.
+fn token_error(call: &Call, error: RpcError) -> HttpError {
     let is_rotated = matches!(error, RpcError::TokenNotFound { .. })
         && call.caller.token().is_some_and(|it| call.api.agent().agent_tokens().was_rotated(it));
     let mut error = HttpError::from(error);
@@ -272,7 +328,7 @@ fn require_known_token(call: &Call) -> Result<(), HttpError> {
              scheduled rotations, set agent_ca.token_rotation_period = \"0s\"",
         );
     }
-    Err(error)
+    error
 }
 
 /// Builds a redirect target from `path` and the request's query string.

@@ -2,6 +2,7 @@
 
 mod blocked;
 mod file;
+mod home;
 mod hosts;
 mod live;
 mod page;
@@ -12,6 +13,7 @@ mod visitor;
 use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Method, StatusCode, request::Parts};
+use model::Tenancy;
 
 use crate::{
     api::HttpApi, request::client_address::ClientAddress, response::reply::Reply,
@@ -87,10 +89,7 @@ impl UiRequest {
             return rejection.with_header("allow", "GET,HEAD");
         }
         let reply = match self.path.as_str() {
-            "" => {
-                let home = format!("{}{}", self.content_path(), ui::Page::home(self.datacenter()));
-                Reply::from_status(StatusCode::TEMPORARY_REDIRECT).with_header("location", &home)
-            }
+            "" => self.home_reply(&self.ui_caller().await, Tenancy::default()).await,
             // Pages of a datacenter named `live` or `assets` still fall through to the page
             // handler.
             "live" if self.query.contains("page=") => self.stream_updates().await,

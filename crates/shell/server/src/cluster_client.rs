@@ -15,6 +15,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use model::tenancy_version::TenancyVersion;
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation, acl::Required};
 use raft::rt::channel::watch;
 use serde::{Serialize, de::DeserializeOwned};
@@ -109,6 +110,14 @@ impl ClusterClient {
         match &self.backend {
             Backend::Local(local) => Box::pin(local.prepare(caller)),
             Backend::Remote(remote) => Box::pin(remote.prepare(caller)),
+        }
+    }
+
+    /// Returns the number of successful replies that a client agent has received; 0 on a server.
+    pub fn server_replies(&self) -> u64 {
+        match &self.backend {
+            Backend::Local(_) => 0,
+            Backend::Remote(remote) => remote.server_replies(),
         }
     }
 
@@ -497,6 +506,18 @@ impl ClusterClient {
         match &self.backend {
             Backend::Local(local) => local.replica.store().has_namespace(tenancy),
             Backend::Remote(remote) => remote.has_namespace(tenancy),
+        }
+    }
+
+    /// Observes a namespace without waiting. Returns `None` until a server has reported it.
+    pub fn tenancy_version(&self, tenancy: &Tenancy) -> Option<TenancyVersion> {
+        match &self.backend {
+            Backend::Local(local) => {
+                let store = local.replica.store();
+                let history = local.replica.tenancy_history(&store)?;
+                Some(state::query::tenancy_version(&store, tenancy, history))
+            }
+            Backend::Remote(remote) => remote.tenancy_version(tenancy),
         }
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod writes;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use model::tenancy_version::TenancyVersion;
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation};
 use parking_lot::Mutex;
 use raft::rt;
@@ -110,6 +111,10 @@ impl RemoteBackend {
 
     pub(crate) async fn prepare(&self, caller: &Caller) {
         self.tokens.prepare(caller).await;
+    }
+
+    pub(crate) fn server_replies(&self) -> u64 {
+        self.upstream.replies()
     }
 
     pub(crate) async fn refresh_tenancies(&self) {
@@ -297,6 +302,10 @@ impl RemoteBackend {
 
     pub(crate) fn has_namespace(&self, tenancy: &Tenancy) -> bool {
         self.view.has_namespace(tenancy)
+    }
+
+    pub(crate) fn tenancy_version(&self, tenancy: &Tenancy) -> Option<TenancyVersion> {
+        self.view.tenancy_version(tenancy)
     }
 
     pub(crate) fn require_partition(&self, partition: &str) -> Result<(), ApplyError> {

@@ -204,6 +204,16 @@ impl Replica {
         Box::pin(self.wait_ready_until(rt::now() + self.options().rpc_hold_timeout)).await
     }
 
+    /// Identifies the history of `store`. Returns `None` during the replay of the log, whose past
+    /// deletions of namespaces an agent would take for new ones.
+    pub(crate) fn tenancy_history(&self, store: &Store) -> Option<Str> {
+        let consensus = self.consensus();
+        let is_current = consensus.is_ready() || (consensus.is_caught_up() && !self.is_alone());
+        let log = consensus.identity().cluster_id.filter(|_| is_current)?;
+        let ca = store.ca_state().map(|ca| ca.cluster_id.clone()).unwrap_or_default();
+        Some(model::acl::fingerprint(&format!("{log}/{ca}/{}", store.restored_at())))
+    }
+
     /// Returns the leader if it is known and is another server.
     pub(crate) fn other_leader(&self) -> Option<ServerInfo> {
         self.consensus().leader().filter(|leader| leader.node_id != self.options().node_id)

@@ -259,6 +259,90 @@ fn failed_instance_leaves_the_catalog_after_its_token_is_deleted() {
     wait_for_rows(server, "/v1/health/service/db?passing", 0);
 }
 
+#[test]
+fn token_of_a_team_acts_in_its_own_partition_and_namespace() {
+    let scratch = Scratch::new("client-token-tenancy").unwrap();
+    let hcl = format!(
+        "acl {{ enabled = true default_policy = \"deny\" \
+         tokens {{ initial_management = \"{ROOT}\" agent = \"{ROOT}\" }} }}\n"
+    );
+    let mut dc = define(&scratch, 1, &hcl);
+    dc.set_token(ROOT);
+    dc.launch_all();
+    put(dc.leader(), "/v1/partition", &json!({"Name": "ops"}));
+    launch_client(&mut dc, "c1", "partition = \"ops\"");
+    launch_client(&mut dc, "c2", "");
+    let server = dc.leader();
+    let client = dc.agent("c1");
+    for agent in [client, dc.agent("c2")] {
+        wait_for_rows(agent, "/v1/catalog/nodes?partition=default", 2);
+    }
+    let token = |query: &str, policy: &str| {
+        let links = json!({"Policies": [{"Name": policy}]});
+        let token = put(server, &format!("/v1/acl/token?{query}"), &links);
+        token["SecretID"].as_str().unwrap().to_owned()
+    };
+    let policy = json!({"Name": "p", "Rules": "operator = \"write\""});
+    put(server, "/v1/acl/policy?partition=ops", &policy);
+    let operator = token("partition=ops", "p");
+    let create = |agent| request_as(agent, &operator, "PUT", "/v1/namespace", r#"{"Name": "a"}"#);
+    assert!(create(server).body.contains("use -partition ops"));
+    assert_eq!(create(client).status, 200);
+
+    let own = "partition=ops&ns=a";
+    let rules = r#"key_prefix "" { policy = "write" } service "web" { policy = "write" }"#;
+    put(server, &format!("/v1/acl/policy?{own}"), &json!({"Name": "team", "Rules": rules}));
+    let team = token(own, "team");
+    for node in ["c1", "c2"] {
+        let path = format!("/v1/kv/{node}?raw");
+        assert_eq!(request_as(dc.agent(node), &team, "PUT", &path, node).status, 200);
+        assert_eq!(request_as(dc.agent(node), &team, "GET", &path, "").body, node);
+    }
+    wait_for_rows(server, &format!("/v1/kv/?keys&{own}"), 2);
+    let web = r#"{"Name": "web"}"#;
+    assert_eq!(request_as(client, &team, "PUT", "/v1/agent/service/register", web).status, 200);
+    wait_for_rows(server, &format!("/v1/catalog/service/web?{own}"), 1);
+
+    let leave = |token: &str, node: &str| {
+        request_as(client, token, "PUT", &format!("/v1/agent/force-leave/{node}"), "")
+    };
+    dc.wait("c1 knows c2", || {
+        (leave(ROOT, "c2").status == 409).then_some(()).ok_or_else(String::new)
+    });
+    assert_eq!(leave(&operator, "c2").body, leave(&operator, "c3").body.replace("c3", "c2"));
+}
+
+#[test]
+fn outage_does_not_move_the_registration_of_a_team() {
+    let scratch = Scratch::new("client-outage-tenancy").unwrap();
+    let hcl = format!(
+        "acl {{ enabled = true default_policy = \"deny\" down_policy = \"allow\" \
+         token_ttl = \"1ms\" tokens {{ initial_management = \"{ROOT}\" agent = \"{ROOT}\" }} }}\n"
+    );
+    let mut dc = define(&scratch, 1, &hcl);
+    dc.set_token(ROOT);
+    dc.launch_all();
+    put(dc.leader(), "/v1/namespace", &json!({"Name": "a"}));
+    let grants = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
+    let token = put(dc.leader(), "/v1/acl/token?ns=a", &grants);
+    let team = token["SecretID"].as_str().unwrap();
+    launch_client(&mut dc, "warm", "");
+    launch_client(&mut dc, "cold", "acl { infer_tenancy = true }");
+    wait_for_rows(dc.agent("warm"), "/v1/catalog/nodes", 3);
+    assert_eq!(request_as(dc.agent("warm"), team, "GET", "/v1/catalog/services", "").status, 200);
+    dc.kill("dc1-s1");
+
+    let register = |node: &str, query: &str| {
+        let path = format!("/v1/agent/service/register{query}");
+        request_as(dc.agent(node), team, "PUT", &path, r#"{"Name": "web"}"#).status
+    };
+    assert_eq!(register("warm", ""), 200);
+    let found = request_as(dc.agent("warm"), team, "GET", "/v1/agent/service/web?ns=a", "");
+    assert_eq!(found.status, 200, "{}", found.body);
+    assert_eq!(register("cold", ""), 503);
+    assert_eq!(register("cold", "?partition=default&ns=a"), 200);
+}
+
 /// Covers cluster/C-22.
 #[test]
 fn works_in_a_partition_through_planned_stops_of_the_leader() {

@@ -8,7 +8,7 @@ use super::system::Side::{Caller, Destination};
 use super::system::{self, Hop, System};
 use crate::backend::HttpBackend;
 
-const CREATE_TOKEN: &str = "consul acl token create -service-identity=web";
+const CREATE_TOKEN: &str = "consul acl token create -partition=";
 /// Start of a command that pipes an entry into `consul config write`.
 pub(super) const WRITE_ENTRY: &str = "printf %s '{";
 
@@ -142,7 +142,7 @@ pub(super) fn local() -> Vec<Fault> {
             system.set_flags("-dns".to_owned());
         })
         .broken(Caller, "instances.unhealthy", &["no healthy instance", "kernel-upgrade"])
-        .fixed_by("consul maint -disable -service api"),
+        .fixed_by("CONSUL_NAMESPACE=default consul maint -disable -service api"),
         Fault::new("the upstream names another datacenter", |system| {
             system.edit_upstream(|upstream| upstream["Datacenter"] = json!("north"));
         })

@@ -24,7 +24,7 @@ pub(super) fn sidecar() -> Vec<Fault> {
             .peering_doctor(Caller, &["no TLS handshake", "frozen"]),
         Fault::new("the destination's token is deleted", |system| system.delete_token(SIDECAR))
             .broken(Destination, "sidecar.config", &["token was rejected", "restart it", "-token-file"])
-            .fixed_by("consul acl token create -service-identity=api")
+            .fixed_by("consul acl token create -partition=")
             .followed_by(|it, output| it.restart_sidecar_with(Destination, printed_token(output)))
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "rejected token"]),
         Fault::new("an authorizing Envoy extension closes the listener", |system| {
@@ -67,7 +67,7 @@ pub(super) fn application() -> Vec<Fault> {
         .broken(Destination, "application.maintenance", &["api on node", "is in maintenance"])
         .explained(&["kernel-upgrade"])
         .peering_doctor(Destination, &["kernel-upgrade"])
-        .fixed_by("consul maint -disable -service api"),
+        .fixed_by("CONSUL_NAMESPACE=default consul maint -disable -service api"),
         Fault::new("the node is in maintenance", |system| {
             system.start_maintenance(Destination, "")
         })

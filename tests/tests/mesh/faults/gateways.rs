@@ -35,7 +35,7 @@ pub(super) fn registrations() -> Vec<Fault> {
             system.start_maintenance(Caller, "-service=mesh-gateway");
         })
         .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "kernel-upgrade"])
-        .fixed_by("consul maint -disable -service mesh-gateway"),
+        .fixed_by("CONSUL_NAMESPACE=default consul maint -disable -service mesh-gateway"),
         Fault::new("the peer's gateway is in maintenance", |system| {
             system.start_maintenance(Destination, "-service=mesh-gateway");
         })

@@ -9,7 +9,8 @@ use super::fault::Fault;
 use super::system::Side::{Caller, Destination};
 use super::system::{Hop, System};
 
-const EXPORT: &str = "consul services export -name api -consumer-peers west";
+const EXPORT: &str =
+    "consul services export -partition default -namespace default -name api -consumer-peers west";
 
 fn omit_peer(system: &mut System) {
     system.edit_upstream(|upstream| upstream["DestinationPeer"] = json!(""));

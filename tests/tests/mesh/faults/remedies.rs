@@ -10,7 +10,7 @@ use super::report::expect_output;
 use super::system::Side::{Caller, Destination};
 use super::system::{Side, System};
 
-const FOR_API: &str = "consul acl token create -service-identity=api";
+const FOR_API: &str = "consul acl token create -partition=";
 const FOR_GATEWAY: &str = "-service-identity=mesh-gateway -policy-name=";
 const MESH: &str = "lacks the mesh permission";
 
@@ -28,7 +28,7 @@ fn sidecar_tokens() -> Vec<Fault> {
     vec![
         Fault::new("the caller has another service's token", |it| use_other_token(it, Caller))
             .broken(Caller, "proxy.token-rejected", &["lacks service:write on web"])
-            .fixed_by("consul acl token create -service-identity=web")
+            .fixed_by("consul acl token create -partition=")
             .followed_by(|it, output| it.restart_sidecar_with(Caller, printed_token(output))),
         Fault::new("the destination has another token", |it| use_other_token(it, Destination))
             .broken(Destination, "sidecar.token", &["lacks service:write on api"])

@@ -43,6 +43,7 @@ pub(super) fn build(settings: &Settings) -> Result<AclSettings, ConfigError> {
         enforces_gateway_permission: is_enabled(settings, "acl.enforce_mesh_gateway_permission"),
         enforces_export_permission: is_enabled(settings, "acl.enforce_export_permission"),
         enforces_host_node: is_enabled(settings, "acl.enforce_host_node"),
+        infers_tenancy: is_enabled(settings, "acl.infer_tenancy"),
         down_policy: down_policy.to_owned(),
         initial_management: initial_management.map(|text| Secret::new(text.to_owned())),
     })

@@ -58,6 +58,13 @@ pub(super) const KEYS: &[Key] = &[
          that differ only in letter case.",
     )
     .default("true"),
+    key(
+        "acl.infer_tenancy",
+        Bool,
+        "On servers, lets a token supply the partition and namespace that a request omits even if \
+         `acl.default_policy` is `allow`. On a client agent, rejects such a request if no server \
+         has resolved its token.",
+    ),
     key("acl.policy_ttl", Duration, "Time to cache ACL policies.")
         .default("30s")
         .no_op(CACHED_WITH_TOKEN_REASON),

@@ -48,6 +48,9 @@ impl Watch {
                 stale: stale.unwrap_or_default(),
             },
         )?;
+        let query = query
+            .with_parameter_if_set("partition", &raw.take_string("partition")?)
+            .with_parameter_if_set("ns", &raw.take_string("namespace")?);
         raw.reject_unknown(&kind)?;
         Ok(Self {
             kind,
@@ -125,8 +128,16 @@ impl RawFields {
 
     /// Rejects any fields that were not consumed.
     fn reject_unknown(self, kind: &str) -> Result<(), WatchError> {
-        const COMMON_FIELDS: [&str; 6] =
-            ["type", "datacenter", "token", "args", "handler_type", "http_handler_config"];
+        const COMMON_FIELDS: [&str; 8] = [
+            "type",
+            "datacenter",
+            "token",
+            "partition",
+            "namespace",
+            "args",
+            "handler_type",
+            "http_handler_config",
+        ];
         let unknown: Vec<String> = self.0.into_iter().map(|(name, _)| name).collect();
         if unknown.is_empty() {
             return Ok(());
@@ -145,6 +156,18 @@ mod tests {
     fn read(hcl: &str) -> Result<Watch, String> {
         let raw = syntax::hcl::parse(hcl).unwrap();
         Watch::read(raw.as_object().unwrap().clone()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn sends_exactly_the_given_tenancy() {
+        let sent = |hcl: &str| {
+            read(&format!("type = \"services\"\nargs = [\"x\"]\n{hcl}")).unwrap().query.parameters
+        };
+        assert!(sent("").is_empty());
+        assert_eq!(
+            sent("partition = \"default\"\nnamespace = \"shop\""),
+            [("partition", "default".to_owned()), ("ns", "shop".to_owned())]
+        );
     }
 
     #[test]

@@ -124,7 +124,7 @@ impl WatchQuery {
         self
     }
 
-    fn with_parameter_if_set(self, name: &'static str, value: &str) -> Self {
+    pub(super) fn with_parameter_if_set(self, name: &'static str, value: &str) -> Self {
         if value.is_empty() { self } else { self.with_parameter(name, value) }
     }
 

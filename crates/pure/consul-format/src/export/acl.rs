@@ -48,6 +48,10 @@ pub(super) fn write_grants(writer: &mut Writer<'_>) {
     }
     let mut exported = Exported::default();
     for policy in writer.tables.acl_policies.rows() {
+        // A namespace's initial policy is not data that the operator would lose.
+        if policy.is_namespace_management() {
+            continue;
+        }
         if writer.keeps("policies", &policy.partition, &policy.namespace) {
             exported.effects.insert(policy.id.to_lowercase(), write_policy(writer, policy));
         }
@@ -239,6 +243,9 @@ pub(super) fn write_auth_methods(writer: &mut Writer<'_>) {
         });
         if !["jwt", "kubernetes", "aws-iam"].contains(&&*method.kind) {
             writer.omit(format!("{name} of type {}", method.kind));
+        } else if !method.namespace_rules.is_empty() {
+            // Consul would grant every login its bindings in the default namespace.
+            writer.omit(format!("{name}, which has namespace rules"));
         } else if let Some(rule) = unsupported {
             writer.omit(format!("{name}, which has a binding rule of type {}", rule.bind_type));
         } else {

@@ -183,6 +183,16 @@ fn other_namespace_fails_by_name_and_is_never_merged() {
 }
 
 #[test]
+fn auth_method_with_namespace_rules_is_omitted() {
+    let mut cluster = Cluster::new();
+    let method = json!({"Name": "m", "Type": "jwt", "NamespaceRules": [{"BindNamespace": "team"}]});
+    cluster.apply_json(json!({"Acl": {"AuthMethodPut": method}}));
+    let export = cluster.export("1.22", true).unwrap();
+    assert_eq!(export.omitted, ["the auth method \"m\", which has namespace rules"]);
+    assert!(records(&export, kinds::ACL_AUTH_METHOD).is_empty());
+}
+
+#[test]
 fn sameness_group_is_replaced_by_its_members() {
     let mut cluster = Cluster::new();
     cluster.write(&json!({"Kind": "sameness-group", "Name": "g", "Members": [{"Peer": "east"}]}));

@@ -126,6 +126,16 @@ fn parses_partitions_and_namespaces() {
 }
 
 #[test]
+fn two_bare_labels_are_a_namespace_and_a_datacenter() {
+    let team = Location { namespace: Some("team".into()), ..dc("dc1") };
+    assert_eq!(parse_name("db.service.team.dc1", false), service("db", None, team));
+    assert_eq!(parse_name("db.service.node.dc1", false), node("db.service", dc("dc1")));
+    for bad in ["db.service.peer.east", "db.virtual.team.dc1", "n1.node.default.dc1"] {
+        assert_eq!(parse_name(bad, false), None, "{bad}");
+    }
+}
+
+#[test]
 fn nodes_are_in_the_default_namespace() {
     let default = Location { namespace: Some("Default".into()), ..local() };
     assert_eq!(parse_name("n1.node.Default.ns", false), node("n1", default));

@@ -60,6 +60,7 @@ fn resolves_services_in_named_tenancy() {
         (".dc1", "10.0.0.1"),
         (".dev.ns", "10.0.0.2"),
         (".dc1.dc.DEV.NS", "10.0.0.2"),
+        (".dev.dc1", "10.0.0.2"),
         (".dev.ns.default.ap", "10.0.0.2"),
         (".team.ap", "10.0.0.3"),
         (".Team.Ap.dc1.dc", "10.0.0.3"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{QualifiedName, Str, catalog::SIDECAR_SUFFIX};
+use model::{FullName, QualifiedName, Str, catalog::SIDECAR_SUFFIX};
 use syntax::sanitize::sanitize_name;
 
 /// Maximum number of services, and of callers. Each pair can add an intention.
@@ -12,7 +12,7 @@ const MAX_NAME_BYTES: usize = 256;
 /// Splits names of the form `[NAMESPACE/]NAME`, and drops repetitions. A plan validates them.
 pub fn parse_names(texts: &[Str], default_namespace: &str) -> Vec<QualifiedName> {
     let parse = |text: &Str| {
-        let (namespace, name) = text.split_once('/').unwrap_or((default_namespace, text));
+        let (namespace, name) = FullName::split_namespace(text, default_namespace);
         QualifiedName { namespace: namespace.to_ascii_lowercase().into(), name: name.into() }
     };
     let mut seen = BTreeSet::new();

@@ -131,7 +131,7 @@ impl Projection {
         lookup: &ServiceQuery,
         select: impl FnOnce(Counts) -> Selection,
     ) -> Option<EndpointList> {
-        let current = reader.instance_set(lookup, self.instances.as_ref());
+        let current = state::query::dialable_instances(reader, lookup, self.instances.as_ref());
         let previous = self.instances.replace(current.clone());
         let changes = match &previous {
             Some(previous) => current.changes_from(previous),

@@ -14,7 +14,7 @@ use model::{
     mesh::traffic::FlowEnd,
     peering::TrustBundle,
 };
-use state::Reader;
+use state::{Reader, query::is_allowed};
 
 use super::opaque;
 use crate::{
@@ -165,10 +165,13 @@ impl<'r> Builder<'r> {
         }
     }
 
-    /// Returns `true` if the token has `service:read` on a local service.
+    /// Returns `true` if the token may read the routes of a local service. An edge gateway needs
+    /// `service:read`, because its token limits what it exposes outside the mesh.
     pub(super) fn may_read(&self, tenancy: &Tenancy, name: &ServiceName) -> bool {
         let required = ServiceAccess::read(tenancy, name).required_permission();
         self.reader.missing_permission(&required).is_none()
+            || matches!(self.plan.kind, ProxyKind::Sidecar | ProxyKind::MeshGateway)
+                && is_allowed(self.reader, |acl| acl.can_dial(tenancy, name))
     }
 
     /// Adds a listener, unless an earlier one has its address.

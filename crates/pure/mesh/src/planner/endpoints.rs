@@ -13,7 +13,9 @@ use model::{
 };
 use state::{
     Reader, ServiceQuery,
-    query::{InstancesOfKind, KeyListPolicy, LeaderView, PeeringGet, Query},
+    query::{
+        AclVisible, InstancesOfKind, KeyListPolicy, LeaderView, PeeringGet, Query, is_allowed,
+    },
 };
 
 use crate::plan::{
@@ -139,7 +141,7 @@ impl EndpointsQuery {
             Self::LocalGateways { scope, namespace, name } => {
                 let lookup = lookup(scope, namespace, name, true);
                 let imported = select(lookups, reader, &lookup, Selection::default());
-                local_gateways(reader, scope, imported.error)
+                local_gateways(reader, &lookup, imported.error)
             }
             Self::Servers => with_error(UniqueEndpoints::new(servers(reader)).list),
         }
@@ -212,12 +214,23 @@ pub(super) fn peering(reader: &Reader<'_>, scope: &Scope) -> Option<Arc<StoredPe
 
 fn local_gateways(
     reader: &Reader<'_>,
-    scope: &Scope,
+    ServiceQuery { scope, namespace, name, .. }: &ServiceQuery,
     mut import_error: Option<UpstreamError>,
 ) -> Endpoints {
     let kind = ServiceKind::MeshGateway;
     let mut instances =
-        reader.query(&InstancesOfKind { scope: Scope::local(&scope.partition), kind });
+        reader.query_unfiltered(&InstancesOfKind { scope: Scope::local(&scope.partition), kind });
+    // A token that reads the import gets the gateways' addresses, because in another namespace
+    // than theirs it can have no rule for them.
+    let reads_import =
+        !scope.is_local() && is_allowed(reader, |acl| acl.can_read_service(scope, namespace, name));
+    let total = instances.len();
+    instances.retain(|gateway| {
+        is_allowed(reader, |acl| {
+            gateway.is_visible_to(acl) || reads_import && !acl.denies_instance(gateway)
+        })
+    });
+    reader.mark_filtered(instances.len() < total);
     state::exports::retain_verified_gateways(reader, &mut instances);
     let all = Selection::default();
     let gateways = instances.iter().filter_map(|it| all.endpoint(it)).collect();

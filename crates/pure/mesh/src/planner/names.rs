@@ -1,9 +1,8 @@
 //! Consul's names for listeners, routes and clusters. Dashboards parse them.
 
 use model::{
-    Str, Tenancy,
+    FullName, Str, Tenancy,
     connect::{ServiceId, service_sni},
-    tenancy::DEFAULT,
 };
 
 use crate::sidecar::BindAddress;
@@ -21,11 +20,7 @@ pub(super) fn listener(name: &str, address: &BindAddress) -> Str {
 
 /// Returns `NAME`, `NAMESPACE/NAME` or `PARTITION/NAMESPACE/NAME`, whichever is shortest.
 pub(super) fn qualified(tenancy: &Tenancy, name: &str) -> String {
-    match (&*tenancy.partition, &*tenancy.namespace) {
-        (DEFAULT, DEFAULT) => name.to_owned(),
-        (DEFAULT, namespace) => format!("{namespace}/{name}"),
-        (partition, namespace) => format!("{partition}/{namespace}/{name}"),
-    }
+    FullName::new("", tenancy, name).short().to_string()
 }
 
 /// Returns the prefix of a filter's statistics, in which Envoy allows no colon.

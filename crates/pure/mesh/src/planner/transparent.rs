@@ -17,7 +17,7 @@ use model::{
     intention::Service,
     mesh::discovery_chain::{self, Chain, ChainTarget},
 };
-use state::query::{ConfigEntryList, PeeringList, VirtualAddressGet};
+use state::query::{ConfigEntryList, PeeringList, VirtualAddressGet, dialable_registrations};
 
 use super::{
     builder::Builder,
@@ -165,7 +165,7 @@ impl Target {
         let mut texts = Vec::new();
         // A cluster IP is meaningful only in the partition that assigned it.
         if scope == Scope::local(&builder.plan.tenancy.partition) {
-            for instance in builder.reader.mesh_registrations(&scope, &namespace, &name) {
+            for instance in dialable_registrations(builder.reader, &scope, &namespace, &name) {
                 let tagged = instance.service.tagged_addresses.get(CLUSTER_IP_TAG);
                 texts.extend(tagged.map(|tagged| tagged.address.clone()));
             }
@@ -202,7 +202,7 @@ impl Outbound {
         for target in chain.targets.values().filter(is_local) {
             let ChainTarget { service: name, namespace, partition, .. } = target.clone();
             let scope = Scope::local(&partition);
-            let instances = builder.reader.mesh_registrations(&scope, &namespace, &name);
+            let instances = dialable_registrations(builder.reader, &scope, &namespace, &name);
             let service = Service { name, tenancy: Tenancy { partition, namespace } };
             let timeout = target.connect_timeout.to_std().filter(|it| !it.is_zero());
             for instance in instances {

@@ -45,7 +45,7 @@ pub(super) fn closed_reason(builder: &mut Builder<'_>, service: &NodeService) ->
     let needed = if !builder.is_built_in {
         "the built-in gateway; use `consul connect proxy -gateway=mesh`"
     } else if &*builder.plan.tenancy.partition != DEFAULT {
-        "a gateway in the default partition"
+        "a gateway in the default partition, which alone has tunnels; give this one a WAN address"
     } else {
         return None;
     };

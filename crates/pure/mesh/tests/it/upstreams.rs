@@ -156,12 +156,34 @@ fn local_mode_uses_local_gateways_while_the_import_is_healthy() {
     cluster.register("node-2", &gateway, "passing");
     assert_eq!(index(&cluster), with_gateway);
     assert_eq!(ports(&cluster, "db?"), Ok(vec![8443]));
-    assert_eq!(ports_with(&cluster, &[WEB_WRITE], "db?"), Err(UpstreamError::FilteredByAcls));
+    assert_eq!(ports_with(&cluster, &[WEB_WRITE], "db?"), Ok(vec![8443]));
+    for denial in [r#"service "g" { policy = "deny" }"#, r#"node "node-2" { policy = "deny" }"#] {
+        let found = ports_with(&cluster, &[WEB_WRITE, denial], "db?");
+        assert_eq!(found, Err(UpstreamError::FilteredByAcls), "{denial}");
+    }
     assert_eq!(tls(&plan(&cluster), EAST_DB)[..2], ["east", "db.sni"]);
     import(&mut cluster, epoch, &[imported_db("tcp", "critical")]);
     assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::Unhealthy));
     import(&mut cluster, epoch, &[]);
     assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::NoInstance), "no unverified server");
+}
+
+#[test]
+fn implied_access_plans_an_upstream_unless_a_rule_denies_it() {
+    let cluster = with_upstream(json!({"DestinationName": "db"}));
+    let denial = r#"service "db" { policy = "deny" }"#;
+    for (partition, rule, expected) in
+        [("default", "", true), ("default", denial, false), ("other", "", false)]
+    {
+        let implied = json!({"partition": partition, "dials_services": true});
+        let implied = serde_json::from_value(implied).unwrap();
+        let found = plan_as(&cluster, &authorizer(&[WEB_WRITE, rule]).with_implied(implied));
+        assert_eq!(
+            found.unwrap().clusters == plan(&cluster).clusters,
+            expected,
+            "{partition} {rule}"
+        );
+    }
 }
 
 #[test]

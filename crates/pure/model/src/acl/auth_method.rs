@@ -40,7 +40,21 @@ object! {
         /// Type-specific configuration.
         #[serde(default)]
         pub config: MethodConfig,
+        /// Rules that choose the namespace of issued tokens. The first match decides.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub namespace_rules: Vec<NamespaceRule>,
     }
+}
+
+/// A rule that places the tokens of matching logins in a namespace of the auth method's partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NamespaceRule {
+    /// Filter expression over the caller's attributes. An empty selector matches every caller.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub selector: Str,
+    /// Name of the namespace. Supports `${…}` interpolation.
+    pub bind_namespace: Str,
 }
 
 /// Raw configuration of an auth method. `Debug` prints only the keys, because some values are

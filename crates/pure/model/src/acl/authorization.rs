@@ -19,7 +19,7 @@ mod tenancy_pattern;
 #[cfg(test)]
 mod tests;
 
-pub use authorizer::{Authorizer, DefaultPolicy};
+pub use authorizer::{Authorizer, DefaultPolicy, ImpliedAccess};
 pub use denial::{ANONYMOUS, MissingPermission};
 pub use level::Level;
 pub(crate) use rules::quoted_label;
@@ -172,7 +172,7 @@ impl Required {
                 Err(denial)
             }
             Self::Concealed(required) => {
-                required.check(caller, allows).map_err(|_| MissingPermission::Unnamed)
+                required.check(caller, allows).map_err(MissingPermission::concealed)
             }
             Self::AgentOnly => require(*caller == Caller::Agent),
             Self::ServerOnly => require(false),

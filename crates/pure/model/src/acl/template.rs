@@ -194,6 +194,10 @@ impl TemplatedPolicy {
         Self::new(NODE_TEMPLATE, Some(name))
     }
 
+    pub fn is_service_template(&self) -> bool {
+        &*self.template_name == SERVICE_TEMPLATE
+    }
+
     pub fn is_node_template(&self) -> bool {
         &*self.template_name == NODE_TEMPLATE
     }

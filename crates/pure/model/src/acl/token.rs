@@ -7,7 +7,11 @@ use super::{
     Grants, InvalidObject, Link, RESERVED_ID_PREFIX, digest::ContentHash, grants::GrantOwner,
     name::is_uuid,
 };
-use crate::{Secret, Str, Tenancy, Timestamp, host_id::HostId, tenancy::default_name};
+use crate::{
+    Secret, Str, Tenancy, Timestamp,
+    host_id::HostId,
+    tenancy::{DEFAULT, default_name},
+};
 
 /// Placeholder for a redacted secret.
 pub const REDACTED: &str = "<hidden>";
@@ -41,6 +45,9 @@ pub struct Token {
     /// Name of the auth method that issued the token. Empty if it was not created by a login.
     #[serde(default)]
     pub auth_method: Str,
+    /// `true` if a namespace rule placed the token outside its auth method's namespace.
+    #[serde(default, skip_serializing_if = "crate::shape::is_zero")]
+    pub by_namespace_rule: bool,
     /// The joined host for which the token was issued. Its removal deletes the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<HostId>,
@@ -75,6 +82,7 @@ impl Token {
             roles: Vec::new(),
             local: false,
             auth_method: "".into(),
+            by_namespace_rule: false,
             host: None,
             expiration_time: None,
             create_time: Timestamp::default(),
@@ -84,6 +92,12 @@ impl Token {
             create_index: 0,
             modify_index: 0,
         }
+    }
+
+    /// Returns the namespace of the auth method that issued the token. Only a method in a default
+    /// namespace has namespace rules.
+    pub fn auth_method_namespace(&self) -> &str {
+        if self.by_namespace_rule { DEFAULT } else { &self.namespace }
     }
 
     pub fn is_expired(&self, now: Timestamp) -> bool {

@@ -36,7 +36,7 @@ pub enum JoinError {
     Used { uses: u32 },
     #[error(
         "the node name {node:?} is in use by {owner}; choose another with -node, or, if that host \
-         is gone, run `consul cluster remove {node}` on a server"
+         is gone, run `consul cluster remove -partition PARTITION {node}` on a server"
     )]
     NameInUse { node: Str, owner: NameOwner },
     #[error(

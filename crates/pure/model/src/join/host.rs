@@ -17,6 +17,8 @@ use crate::{
 
 const MAX_NODE_NAME_BYTES: usize = 128;
 
+const DNS_TEMPLATE: &str = "builtin/dns";
+
 const GATEWAY_RULES: &str = r#"mesh = "write"
 peering = "read"
 service "mesh-gateway" { policy = "write" }
@@ -24,7 +26,8 @@ service_prefix "" { policy = "read" }
 node_prefix "" { policy = "read" }
 "#;
 /// Rules that let a gateway read the services of every namespace. They are added only in the
-/// default partition, because no other partition's policies may have rules for other namespaces.
+/// default partition, because release 0.5 cannot parse them in another. There, the gateway has
+/// implied access instead.
 const ALL_NAMESPACES_RULES: &str = r#"namespace_prefix "" {
   service_prefix "" { policy = "read" }
 }
@@ -99,6 +102,23 @@ impl ProposedToken {
     pub fn is_gateway_policy(policy: &Policy) -> bool {
         policy.rules.strip_prefix(GATEWAY_RULES) == Some(ALL_NAMESPACES_RULES)
     }
+
+    /// Returns `true` if `policy` was generated for `token` as a gateway outside the default
+    /// partition, and still has those rules.
+    pub fn is_partition_gateway(token: &Token, policy: &Policy) -> bool {
+        policy.id == token.accessor_id
+            && &*policy.tenancy().partition != DEFAULT
+            && policy.rules.starts_with(GATEWAY_RULES)
+    }
+
+    /// Returns `true` for the DNS token of a joined host, while it has its template.
+    pub fn is_dns_token(token: &Token, datacenter: &str) -> bool {
+        let mut templates = token.grants.templated_policies.iter();
+        // A namespace's administrator can add the template to the token of a service.
+        token.host.is_some()
+            && &*token.tenancy().namespace == DEFAULT
+            && templates.any(|it| &*it.template_name == DNS_TEMPLATE && it.applies_in(datacenter))
+    }
 }
 
 impl HostToken {
@@ -115,7 +135,7 @@ impl HostToken {
                 "Agent".to_owned()
             }
             TokenPurpose::Dns => {
-                grants.templated_policies.push(TemplatedPolicy::new("builtin/dns", None));
+                grants.templated_policies.push(TemplatedPolicy::new(DNS_TEMPLATE, None));
                 "DNS".to_owned()
             }
             TokenPurpose::Service(service) => {

@@ -106,6 +106,9 @@ pub struct Removal {
     pub index: u64,
     /// Log time of that command, in milliseconds.
     pub log_time: u64,
+    /// `true` if only the proxies of the host's partition, and of its peers, end connections.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confined: bool,
 }
 
 /// The part of a [`Removal`] that only a server has.
@@ -158,7 +161,8 @@ impl Removal {
         let is_denied = self.is_denied || begins;
         let mut raised = Self { kind: kind.max(self.kind), is_denied, ..self.clone() };
         // A connection outlasts its certificate, and only a denial makes proxies end it.
-        if kind == RemovalKind::Removed && self.kind < kind && !self.services.is_empty() {
+        let has_connections = self.kind < kind || self.is_confined;
+        if kind == RemovalKind::Removed && has_connections && !self.services.is_empty() {
             raised.is_denied = true;
             raised.denied_until =
                 self.denied_until.max(Timestamp(now.0.saturating_add(MIN_DRAIN_NANOS)));
@@ -188,6 +192,10 @@ pub struct RemovalOrder {
     pub node_id: Str,
     /// The entries of the Raft configuration that have the name.
     pub raft_ids: BTreeSet<u64>,
+    /// `true` if the sender's authority ends at the partition. The removal then displaces no record
+    /// of another partition, drains none of its proxies, and shares the hourly key rotation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confined: bool,
 }
 
 /// A write of the records of hosts.

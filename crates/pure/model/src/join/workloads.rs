@@ -27,7 +27,7 @@ pub struct Workloads {
 
 /// Splits an element of [`Workloads::services`] into its namespace and its name.
 pub fn split_service(service: &str) -> (&str, &str) {
-    service.split_once('/').unwrap_or((DEFAULT, service))
+    crate::FullName::split_namespace(service, DEFAULT)
 }
 
 /// Returns the name of the directory and of the systemd instance of a service's sidecar. The result

@@ -12,7 +12,7 @@ pub enum RotationState {
     /// The servers do not manage the keys, so no rotation takes place.
     #[default]
     Unmanaged,
-    /// The host left voluntarily, and shares the next hourly rotation.
+    /// The host left, or its partition's administrator removed it. It shares the hourly rotation.
     Scheduled,
     /// A removed server is still in the Raft configuration.
     WaitingForRaft,
@@ -67,9 +67,10 @@ impl KeyringStatus {
                 "when you replace the key",
                 "Block the host, then use consul keyring -install, -use and -remove.",
             )),
-            RotationState::Scheduled => {
-                Some(has_key("within an hour", "consul cluster remove replaces the key at once."))
-            }
+            RotationState::Scheduled => Some(has_key(
+                "within an hour",
+                "An operator's consul cluster remove replaces the key at once.",
+            )),
             RotationState::WaitingForRaft => Some(has_key(
                 "when every removed server has left the Raft configuration",
                 "Check consul operator raft list-peers.",

@@ -19,12 +19,14 @@ pub const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum wait for a new key to be installed if a member cannot fetch it later. A Consul agent
 /// handles no gossip for 8 s after the prune of a member that it takes for alive, as in a removal.
 const QUERIED_INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Minimum time from one rotation to the next that only voluntary leaves ask for, in nanoseconds.
+/// Minimum time from one rotation to the next that no operator asks for, in nanoseconds.
 const LEAVE_INTERVAL: u64 = 3_600 * 1_000_000_000;
 /// Time for which a member stays excluded after it has lost the key, in nanoseconds. Agents that do
 /// not know of the exclusion keep announcing the member until they detect its failure.
 const EXCLUSION_TIME: u64 = 300 * 1_000_000_000;
 const MAX_REMOVED_MEMBERS: usize = 256;
+/// Number of a partition's removed members beyond which its administrator adds none.
+const MAX_CONFINED_MEMBERS: usize = 32;
 
 /// The gossip keys of a cluster with an agent CA.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,6 +166,19 @@ impl StoredKeyring {
             RemovedMember { partition, name: name.clone(), node_id, stage: Stage::Waiting };
         next.removed.push(member);
         next
+    }
+
+    /// Records a removal by a partition's administrator. It shares the hourly rotation, and ends
+    /// the exclusion of no other member.
+    #[must_use]
+    pub fn without_confined_host(&self, partition: &Str, name: &NodeName, node_id: &str) -> Self {
+        let own = || self.removed.iter().filter(|it| it.partition == *partition);
+        let has_capacity =
+            self.removed.len() < MAX_REMOVED_MEMBERS && own().count() < MAX_CONFINED_MEMBERS;
+        if has_capacity || own().any(|it| name.matches(&it.name)) {
+            return self.without_host(partition, name, node_id, true);
+        }
+        Self { due: self.due.max(Some(Urgency::Hourly)), is_incomplete: true, ..self.successor() }
     }
 
     /// Ends the exclusions that have expired, and those of hosts that have joined again. Returns

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{PeerName, QualifiedName, Str};
+use crate::{FullName, PeerName, QualifiedName, Str};
 
 /// Time for which a call counts as recent.
 pub const WINDOW: Duration = Duration::from_secs(60);
@@ -284,6 +284,11 @@ impl FlowEnd {
         Self { partition: partition.into(), service, peer: peer.clone() }
     }
 
+    pub fn full_name(&self) -> FullName<'_> {
+        let Self { partition, service, peer } = self;
+        FullName { peer, partition, namespace: &service.namespace, name: &service.name }
+    }
+
     /// Compares the names in any case, as the catalog does.
     pub fn matches(&self, other: &Self) -> bool {
         self.service.name.matches(&other.service.name)
@@ -294,16 +299,8 @@ impl FlowEnd {
 }
 
 impl fmt::Display for FlowEnd {
-    /// Formats as commands name a service: `peer:PEER/[NS/]NAME` or `[[PARTITION/]NS/]NAME`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { partition, service, peer } = self;
-        if !peer.is_local() {
-            write!(f, "peer:{peer}/{service}")
-        } else if &**partition == crate::tenancy::DEFAULT {
-            write!(f, "{service}")
-        } else {
-            write!(f, "{partition}/{}/{}", service.namespace, service.name)
-        }
+        fmt::Display::fmt(&self.full_name().short(), f)
     }
 }
 

@@ -162,7 +162,7 @@ impl PeeringTerms {
 }
 
 fn folded_import(text: &str) -> QualifiedName {
-    let (namespace, name) = text.split_once('/').unwrap_or((DEFAULT, text));
+    let (namespace, name) = crate::FullName::split_namespace(text, DEFAULT);
     let namespace = namespace.to_ascii_lowercase().into();
     QualifiedName { namespace, name: name.into() }.case_folded()
 }

@@ -5,7 +5,7 @@ mod login_methods;
 pub(super) mod tokens;
 
 use model::{
-    Str, Tenancy,
+    Namespace, Str, Tenancy,
     acl::{Policy, Role},
 };
 
@@ -13,7 +13,7 @@ use self::links::LinkTarget;
 use super::{tenancy, transaction::Transaction};
 use crate::{
     AclApplyError, AclCommand, ApplyError, Key, Reply, Store, apply_error::acl_conflict,
-    keys::acl_key, table::Table,
+    apply_version::PARTITION_ACLS_VERSION, keys::acl_key, table::Table,
 };
 
 pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Reply, ApplyError> {
@@ -52,6 +52,23 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
             login_methods::delete_binding_rule(tx, &acl_key(tenancy, id))
         }
     }
+}
+
+/// Writes a namespace, and gives a new one the policy `namespace-management`.
+pub(super) fn put_namespace_with_policy(
+    tx: &mut Transaction<'_>,
+    namespace: &Namespace,
+    create: bool,
+) -> Result<Reply, ApplyError> {
+    let tenancy =
+        Tenancy { partition: namespace.partition.clone(), namespace: namespace.name.clone() };
+    let is_new = !tx.store.has_namespace(&tenancy);
+    let reply = tenancy::put_namespace(tx, namespace, create)?;
+    if is_new && tx.store.apply_version() >= PARTITION_ACLS_VERSION {
+        let policy = Policy::namespace_management(&tenancy, tx.index());
+        put_policy(tx, &policy, true)?;
+    }
+    Ok(reply)
 }
 
 pub(super) fn put_policy(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    join::{Removal, RemovalKind},
+    join::{Removal, RemovalKind, RemovalOrder},
     keyring::StoredKeyring,
 };
 
@@ -40,12 +40,17 @@ pub(super) fn put(tx: &mut Transaction<'_>, keyring: &StoredKeyring) -> Reply {
 pub(super) fn exclude(
     tx: &mut Transaction<'_>,
     removal: &Removal,
-    kind: RemovalKind,
+    order: &RemovalOrder,
     is_repeat: bool,
 ) {
     let Removal { partition, node, node_id, .. } = removal;
     let keyring = stored(tx.store);
     if is_supported(tx.store) && (!is_repeat || keyring.needs_rotation_for(node)) {
-        put(tx, &keyring.without_host(partition, node, node_id, kind == RemovalKind::Left));
+        let next = if order.is_confined {
+            keyring.without_confined_host(partition, node, node_id)
+        } else {
+            keyring.without_host(partition, node, node_id, order.kind == RemovalKind::Left)
+        };
+        put(tx, &next);
     }
 }

@@ -85,8 +85,8 @@ pub fn check(
     // Reject a host one of whose ACL tokens was deleted, because joining again would recreate it.
     if host.is_some_and(|host| host.tokens.iter().any(|it| stored(store, host, it).is_none())) {
         return Err(JoinError::Invalid(format!(
-            "an ACL token of this host was deleted; run `consul cluster remove {node}` on a \
-             server, and join with a new token"
+            "an ACL token of this host was deleted; run `consul cluster remove -partition \
+             {partition} {node}` on a server, and join with a new token"
         )));
     }
     Ok(attempt)

@@ -12,8 +12,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use model::{
     NodeName, NodeService, Scope, Str, Timestamp,
     join::{
-        GATEWAY_SERVICE, HostId, JoinedHost, MAX_REMOVALS, Removal, RemovalChange, RemovalKind,
-        RemovalOrder, RemovedServer, TokenPurpose,
+        GATEWAY_SERVICE, HostId, JoinRole, JoinedHost, MAX_REMOVALS, Removal, RemovalChange,
+        RemovalKind, RemovalOrder, RemovedServer, TokenPurpose,
     },
     tenancy::DEFAULT,
 };
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Key, Reply, Store,
-    apply_version::RUNNING_TIME_VERSION,
+    apply_version::{CONFINED_REMOVALS_VERSION, RUNNING_TIME_VERSION},
     keys::{node_key, removal_key},
 };
 
@@ -32,6 +32,8 @@ use crate::{
 const RETENTION_NANOS: i64 = 30 * 24 * 3_600 * 1_000_000_000;
 /// Maximum length of [`Removal::other_services`].
 const MAX_OTHER_SERVICES: usize = 10;
+/// Number of a partition's records beyond which a confined removal adds none.
+pub const MAX_CONFINED_RECORDS: usize = 1_000;
 
 pub(super) fn apply(tx: &mut Transaction<'_>, change: &RemovalChange) -> Reply {
     match change {
@@ -59,6 +61,37 @@ fn named<'s>(store: &'s Store, partition: &str, node: &str) -> Vec<&'s Removal> 
 pub fn of_member<'s>(store: &'s Store, name: &str, node_id: &str) -> Option<&'s Removal> {
     let records = all(store).filter(|removal| removal.is_agent(name, node_id));
     records.filter(|removal| !has_returned(store, removal)).max_by_key(|it| it.removed_at)
+}
+
+/// Returns `true` if the agent of `partition` with this name and node ID was removed. Outside the
+/// default partition, a record without a node ID covers only its own partition.
+pub fn is_excluded(store: &Store, partition: &str, name: &str, node_id: &str) -> bool {
+    all(store).filter(|removal| removal.is_agent(name, node_id)).any(|removal| {
+        let is_global = !removal.node_id.is_empty() || &*removal.partition == DEFAULT;
+        (is_global || &*removal.partition == partition) && !has_returned(store, removal)
+    })
+}
+
+/// Returns `true` if the apply version allows [`RemovalOrder::is_confined`].
+pub const fn can_confine(store: &Store) -> bool {
+    store.apply_version >= CONFINED_REMOVALS_VERSION
+}
+
+/// Returns `true` if `order` may remove what now has the name. A partition's administrator can
+/// write nodes and the tokens of hosts at will, so only an operator's join token proves a host.
+fn may_remove(store: &Store, order: &RemovalOrder) -> bool {
+    let is_eligible = |host: &JoinedHost| match &host.claim {
+        Some(claim) => claim.role == JoinRole::Client,
+        None => order.kind == RemovalKind::Left,
+    };
+    !order.is_confined
+        || (join::host(store, &order.partition, &order.node).is_some_and(is_eligible)
+            && !join::is_server(store, &order.node))
+}
+
+/// Returns `true` if `order` may repeat the removal that left the record.
+pub fn may_repeat(order: &RemovalOrder, removal: &Removal) -> bool {
+    !order.is_confined || (removal.server.is_none() && !removal.join_token.is_empty())
 }
 
 /// Returns `true` if the removed machine was admitted again with its old name and node ID.
@@ -140,12 +173,13 @@ fn other_services(store: &Store, host: &JoinedHost) -> BTreeSet<Str> {
     instances.iter().filter_map(identity).take(MAX_OTHER_SERVICES).collect()
 }
 
-/// Returns the record that `order` would create, or `None` if no host or node has the name.
+/// Returns the record that `order` would create, or `None` if the name has nothing to remove.
 pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Removal> {
-    let RemovalOrder { partition, node, kind, node_id, raft_ids } = order;
+    let RemovalOrder { partition, node, kind, node_id, raft_ids, is_confined } = order;
     let found = join::plan_removal(store, partition, node);
     let is_server = found.has_ca_key || !raft_ids.is_empty();
-    if !found.found && !is_server {
+    let is_known = found.found || is_server;
+    if !is_known || !may_remove(store, order) {
         return None;
     }
     let host = join::host(store, partition, node);
@@ -175,24 +209,26 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
         unmarked_until: host.and_then(|host| host.unmarked_until),
         index: store.index,
         log_time: store.now,
+        is_confined: *is_confined,
     })
 }
 
 fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
-    let RemovalOrder { partition, node, kind, .. } = order;
-    raise_kind(tx, partition, node, *kind);
+    let RemovalOrder { partition, node, .. } = order;
+    raise_kind(tx, order);
     let planned = plan(tx.store, order, tx.now());
     if let Some(removal) = &planned {
         join::remove_host(tx, partition, node, false);
         insert(tx, removal);
     }
     let is_repeat = planned.is_none();
-    let Some(removal) = planned.or_else(|| latest(tx.store, partition, node).cloned()) else {
+    let earlier = || latest(tx.store, partition, node).filter(|it| may_repeat(order, it)).cloned();
+    let Some(removal) = planned.or_else(earlier) else {
         return Reply::Bool(false);
     };
     // Without a node ID, the name would exclude the agent that has it in another partition.
     if removal.is_denied || !removal.node_id.is_empty() || !is_name_in_use(tx.store, node) {
-        gossip_keyring::exclude(tx, &removal, *kind, is_repeat);
+        gossip_keyring::exclude(tx, &removal, order, is_repeat);
     }
     Reply::Bool(true)
 }
@@ -213,27 +249,57 @@ fn order_for(host: &JoinedHost) -> RemovalOrder {
         kind: RemovalKind::Removed,
         node_id: Str::default(),
         raft_ids: BTreeSet::new(),
+        is_confined: false,
     }
 }
 
+/// Returns `true` if `order` withdraws more than the removal that left the record.
+pub fn raises(order: &RemovalOrder, removal: &Removal) -> bool {
+    let widens = removal.is_confined && !order.is_confined && order.kind == RemovalKind::Removed;
+    may_repeat(order, removal) && (removal.kind < order.kind || widens)
+}
+
 /// Raises the kind of the name's earlier records.
-fn raise_kind(tx: &mut Transaction<'_>, partition: &Str, node: &NodeName, kind: RemovalKind) {
+fn raise_kind(tx: &mut Transaction<'_>, order: &RemovalOrder) {
+    let RemovalOrder { partition, node, kind, is_confined, .. } = order;
     let earlier: Vec<Removal> = named(tx.store, partition, node).into_iter().cloned().collect();
-    for removal in earlier.iter().filter(|removal| removal.kind < kind) {
-        let raised = Removal { index: tx.index(), ..removal.raised_to(kind, tx.now()) };
+    for removal in earlier.iter().filter(|removal| raises(order, removal)) {
+        let raised = removal.raised_to(*kind, tx.now());
+        let raised = Removal { index: tx.index(), is_confined: *is_confined, ..raised };
         tx.put(|store| &mut store.removals, removal_key(removal), raised);
     }
 }
 
+fn is_expendable(store: &Store, removal: &Removal) -> bool {
+    (!removal.is_denied || removal.kind == RemovalKind::Left) && !has_trusted_key(store, removal)
+}
+
+fn is_share_full(store: &Store, partition: &str) -> bool {
+    store.removals.rows.len() >= MAX_REMOVALS
+        || all(store).filter(|it| &*it.partition == partition).count() >= MAX_CONFINED_RECORDS
+}
+
+/// Returns the key of the partition's record that matters least, if any may be evicted.
+fn expendable_key(store: &Store, partition: &str) -> Option<Key> {
+    let own = all(store).filter(|it| &*it.partition == partition && is_expendable(store, it));
+    own.min_by_key(|it| (it.is_denied, it.denied_until)).map(removal_key)
+}
+
+/// Returns `true` if a confined removal in `partition` would leave a record.
+pub fn has_confined_capacity(store: &Store, partition: &str) -> bool {
+    !is_share_full(store, partition) || expendable_key(store, partition).is_some()
+}
+
 /// Stores a record, unless the table is full of records that matter more.
 fn insert(tx: &mut Transaction<'_>, removal: &Removal) {
-    let is_expendable = |it: &Removal| {
-        (!it.is_denied || it.kind == RemovalKind::Left) && !has_trusted_key(tx.store, it)
-    };
+    if removal.is_confined && is_share_full(tx.store, &removal.partition) {
+        let Some(key) = expendable_key(tx.store, &removal.partition) else { return };
+        tx.remove(|store| &mut store.removals, &key);
+    }
     // The record of a server displaces even the denial of a client, because admission needs it.
     if tx.store.removals.rows.len() < MAX_REMOVALS
         || removal.server.is_some()
-        || all(tx.store).any(is_expendable)
+        || all(tx.store).any(|it| is_expendable(tx.store, it))
     {
         tx.put(|store| &mut store.removals, removal_key(removal), removal.clone());
         trim(tx);

@@ -109,6 +109,7 @@ fn record_other_hosts(tx: &mut Transaction<'_>, running: &Store, now: Timestamp)
             unmarked_until: host.unmarked_until,
             index: tx.index(),
             log_time: 0,
+            is_confined: false,
         };
         let key = removal_key(&removal);
         if running.removals.get(&key).is_none() {

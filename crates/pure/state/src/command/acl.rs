@@ -4,7 +4,8 @@
 use model::{
     Str, Tenancy,
     acl::{
-        Access::Write, AuthMethod, BindingRule, Permission, Policy, Required, Resource, Role, Token,
+        Access::Write, AuthMethod, BindingRule, Permission, Policy, Required, Resource, Role,
+        Rules, Token,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,21 @@ pub enum AclCommand {
 }
 
 impl AclCommand {
+    /// Returns `true` if the object reaches other namespaces in a way that 0.5.0 does not know. Its
+    /// servers would reject every token of such a policy, and drop the new fields of the others.
+    pub(crate) fn spans_namespaces(&self) -> bool {
+        match self {
+            Self::PolicyPut { policy, .. } => {
+                let tenancy = policy.tenancy();
+                tenancy != Tenancy::default()
+                    && Rules::cover_other_tenancies(&policy.rules, &tenancy)
+            }
+            Self::AuthMethodPut(method) => !method.namespace_rules.is_empty(),
+            Self::TokenPut { token, .. } => token.by_namespace_rule,
+            _ => false,
+        }
+    }
+
     /// Returns the permissions required to propose this command. Deletions need `acl:write`, and a
     /// logout needs none. All other commands may be proposed only by servers, after they have
     /// validated the request.

@@ -99,7 +99,16 @@ pub fn role(record: &Value<'_>) -> Result<Role, String> {
 }
 
 pub fn auth_method(record: &Value<'_>) -> Result<AuthMethod, String> {
-    decode_row(acl_json(record)?)
+    let mut fields = acl_json(record)?;
+    // Without its rules, the method would grant every login its bindings in the default namespace.
+    if !record.field("NamespaceRules").items().is_empty() {
+        return Err("it has NamespaceRules; create the namespaces, then the method".into());
+    }
+    // An empty list can be nil.
+    if let Some(fields) = fields.as_object_mut() {
+        fields.remove("NamespaceRules");
+    }
+    decode_row(fields)
 }
 
 pub fn binding_rule(record: &Value<'_>) -> Result<BindingRule, String> {

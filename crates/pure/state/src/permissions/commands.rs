@@ -5,7 +5,7 @@ use model::{
     ServiceExport, ServiceName, Str, Tenancy,
     acl::{
         Access::{self, Read, Write},
-        Permission, Required, Resource,
+        Names, Permission, Required, Resource,
     },
     catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::permissions::{required_to_delete, required_to_write},
@@ -288,7 +288,11 @@ pub(super) fn check_write_permissions(
         let name = registered.or(stored).map_or(&check.service_name, |service| &service.service);
         service_write_permission(scope, &check.namespace, name)
     };
-    let mut required = vec![subject_permission(check)];
+    let mut required = Vec::new();
+    if !check.service_id.is_empty() {
+        required.extend(id_lookup_permission(scope, node, &check.namespace));
+    }
+    required.push(subject_permission(check));
     if ReservedCheckId::requires_node_write(check.effective_id(), &check.service_id) {
         required.push(node_write_permission(scope, node));
     }
@@ -306,6 +310,21 @@ pub(super) fn check_write_permissions(
         }
     }
     Required::All(required)
+}
+
+/// Returns the permission to check before one that depends on a stored instance, whose denial would
+/// reveal the instance to another team. In `default/default`, clients expect Consul's denials.
+pub(super) fn id_lookup_permission(
+    scope: &Scope,
+    node: &NodeName,
+    namespace: &Str,
+) -> Option<Required> {
+    if matches!((&*scope.partition, &**namespace), (DEFAULT, DEFAULT) | ("", _) | (_, "")) {
+        return None;
+    }
+    let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
+    let any = Permission { resource: Resource::Service, access: Write, names: Names::Any, tenancy };
+    Some(Required::Any(vec![node_write_permission(scope, node), Required::Permission(any)]))
 }
 
 /// Returns the permissions required to deregister: write access to either the service or the node,

@@ -1,7 +1,7 @@
 //! The ACL permissions that each transaction operation requires.
 
 use model::{
-    Scope, TxnOperation, TxnResult,
+    NodeName, Scope, TxnOperation, TxnResult,
     acl::{
         Access::{Read, Write},
         Authorizer, Permission, Required, Resource,
@@ -10,8 +10,8 @@ use model::{
 };
 
 use super::commands::{
-    check_write_permissions, node_write_permission, service_row, service_write_permission,
-    session_destroy_permission,
+    check_write_permissions, id_lookup_permission, node_write_permission, service_row,
+    service_write_permission, session_destroy_permission,
 };
 use crate::query::AclVisible;
 use crate::{
@@ -68,11 +68,11 @@ pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> 
             let destination = &service.proxy.destination_service_name;
             let names = [Some(&service.service), Some(destination), stored.map(|row| &row.service)];
             let named = names.into_iter().flatten().filter(|name| !name.is_empty());
-            Required::All(
-                named
-                    .map(|name| service_write_permission(&scope, &service.namespace, name))
-                    .collect(),
-            )
+            let lookup = id_lookup_permission(&scope, &NodeName::from(node), &service.namespace)
+                .filter(|_| service.service.is_empty());
+            let writes =
+                named.map(|name| service_write_permission(&scope, &service.namespace, name));
+            Required::All(lookup.into_iter().chain(writes).collect())
         }
         TxnOperation::Check(_, check) => check_write_permissions(
             store,

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use model::{PeerName, Str, acl::Required, join::DeniedHost, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
 
-use super::{Filter, KeyListPolicy, StoreQuery, removals::live_denials};
+use super::{
+    Filter, KeyListPolicy, StoreQuery,
+    removals::{denials_in, live_denials},
+};
 use crate::{Key, Reader, Store};
 
 /// The denied hosts of one cluster. They apply only to that cluster's certificates.
@@ -33,7 +36,8 @@ impl StoreQuery for DeniedHosts {
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let mut rows = Vec::new();
         // Include the hosts of all partitions, because a service can admit callers from any.
-        let local: Vec<_> = live_denials(reader).iter().filter_map(DeniedHost::of).collect();
+        let local: Vec<_> =
+            denials_in(reader, &self.partition).iter().filter_map(DeniedHost::of).collect();
         if !local.is_empty() && reader.ca().is_some() {
             rows.push(DomainDenials { peer: PeerName::local(), denials: local.into() });
         }

@@ -27,6 +27,19 @@ pub fn live_denials(reader: &Reader<'_>) -> Vec<Denial> {
     denials
 }
 
+/// Returns the live denials as the proxies of `partition` enforce them. Envoy drains all callers
+/// together, which the administrator of another partition must not be able to cause.
+pub(super) fn denials_in(reader: &Reader<'_>, partition: &str) -> Vec<Denial> {
+    let enforced = |removal: &Arc<Removal>| {
+        let mut denial = removal.denial()?;
+        denial.drains &= !removal.is_confined || &*removal.partition == partition;
+        Some(denial)
+    };
+    let mut denials: Vec<_> = records(reader).into_iter().filter_map(enforced).collect();
+    denials.sort_by_key(|denial| denial.host);
+    denials
+}
+
 /// Returns the partition and `SERVICE/ID` of each local instance that authorizes its own callers.
 pub fn native_instances(store: &Store) -> Vec<(Str, String)> {
     let rows = store.services.rows.values().map(|row| &row.value);

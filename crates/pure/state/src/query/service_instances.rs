@@ -1,6 +1,9 @@
 //! The incremental form of the query for a service's instances.
 
-use model::{CheckServiceNode, acl::Required};
+use model::{
+    CheckServiceNode, Scope, Str, Tenancy,
+    acl::{Authorizer, Required},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -62,17 +65,71 @@ impl Reader<'_> {
         let is_denied = AclFilter::from_reader(self)
             .is_some_and(|acl| !acl.allows(&query.permissions(KeyListPolicy::Disabled)));
         self.mark_filtered(is_denied);
-        let select = |instance: &CheckServiceNode| {
-            if !query.matches_tags(&instance.service) {
-                Selection::Excluded
-            } else if is_denied || self.authorizer.is_some_and(|it| !instance.is_visible_to(it)) {
-                Selection::FilteredByAcls
-            } else {
-                Selection::Included
-            }
+        let is_hidden = |instance: &CheckServiceNode| {
+            is_denied || self.authorizer.is_some_and(|it| !instance.is_visible_to(it))
         };
-        let mut groups = vec![query.group()];
-        groups.extend(terminating_gateways(self, query));
-        InstanceSet::read(self, &groups, &select, previous)
+        read_set(self, query, previous, &is_hidden)
     }
+}
+
+/// Like [`Reader::instance_set`], but includes the instances that the token may dial without being
+/// allowed to read them. Return only their endpoints to the caller.
+pub fn dialable_instances(
+    reader: &Reader<'_>,
+    query: &ServiceQuery,
+    previous: Option<&InstanceSet>,
+) -> InstanceSet {
+    match dialing_authorizer(reader, &query.scope, &query.namespace, &query.name) {
+        Some(acl) if query.connect => {
+            read_set(reader, query, previous, &|instance| acl.denies_instance(instance))
+        }
+        _ => reader.instance_set(query, previous),
+    }
+}
+
+/// Like [`dialable_instances`], for [`Reader::mesh_registrations`].
+pub fn dialable_registrations(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &Str,
+    name: &str,
+) -> Vec<CheckServiceNode> {
+    // This read records the dependency in both cases.
+    let visible = reader.mesh_registrations(scope, namespace, name);
+    let Some(acl) = dialing_authorizer(reader, scope, namespace, name) else { return visible };
+    let mut all = Reader::new(reader.store).mesh_registrations(scope, namespace, name);
+    all.retain(|instance| !acl.denies_instance(instance));
+    all
+}
+
+/// Returns the reader's authorizer if it has implied access to the service's endpoints.
+fn dialing_authorizer<'s>(
+    reader: &Reader<'s>,
+    scope: &Scope,
+    namespace: &Str,
+    name: &str,
+) -> Option<&'s Authorizer> {
+    let authorizer = reader.authorizer?;
+    let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
+    (scope.is_local() && authorizer.can_dial(&tenancy, name)).then_some(authorizer)
+}
+
+fn read_set(
+    reader: &Reader<'_>,
+    query: &ServiceQuery,
+    previous: Option<&InstanceSet>,
+    is_hidden: &dyn Fn(&CheckServiceNode) -> bool,
+) -> InstanceSet {
+    let select = |instance: &CheckServiceNode| {
+        if !query.matches_tags(&instance.service) {
+            Selection::Excluded
+        } else if is_hidden(instance) {
+            Selection::FilteredByAcls
+        } else {
+            Selection::Included
+        }
+    };
+    let mut groups = vec![query.group()];
+    groups.extend(terminating_gateways(reader, query));
+    InstanceSet::read(reader, &groups, &select, previous)
 }

@@ -6,6 +6,7 @@ use model::{
     Namespace, Partition, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     tenancy::DEFAULT,
+    tenancy_version::TenancyVersion,
 };
 use serde::{Deserialize, Serialize};
 
@@ -128,6 +129,7 @@ impl AclFilter<'_> {
         &*row.name == DEFAULT
             || self.allows(&Permission::unnamed(Resource::Operator, Read, &tenancy))
             || self.authorizer.has_rules_for(&row.partition, Some(&row.name))
+            || self.authorizer.implied().covers_namespace(&row.partition, &row.name)
     }
 }
 
@@ -151,6 +153,14 @@ impl Reader<'_> {
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
+}
+
+/// Observes a namespace, regardless of ACLs.
+pub fn tenancy_version(store: &crate::Store, tenancy: &Tenancy, history: Str) -> TenancyVersion {
+    let reader = Reader::new(store);
+    let rows = read_partition(&reader, &tenancy.partition).zip(reader.namespace(tenancy));
+    let create_index = rows.and_then(|it| TenancyVersion::create_index_of(&it.0, &it.1));
+    TenancyVersion { history, index: store.index(), create_index }
 }
 
 fn read_partition(reader: &Reader<'_>, name: &str) -> Option<Arc<Partition>> {

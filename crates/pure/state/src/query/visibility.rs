@@ -65,15 +65,23 @@ impl AclVisible for CheckServiceNode {
         let scope = scope(&self.node.partition, &self.node.peer_name);
         authorizer.can_read_node_in(&scope, &self.service.namespace, &self.node.node)
             && self.service.is_visible_to(authorizer)
+            || authorizer.can_read_exported_instance(&scope, self)
     }
 }
 
 impl AclVisible for HealthCheck {
-    /// A service check requires read access to both its node and its service.
+    /// A service check requires read access to both its node and its service, or an export.
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
         let scope = scope(&self.partition, &self.peer_name);
         authorizer.can_read_node_in(&scope, &self.namespace, &self.node)
             && is_check_service_visible(self, &scope, authorizer)
+            || !self.service_id.is_empty()
+                && authorizer.can_read_exported(
+                    &scope,
+                    &self.namespace,
+                    &self.service_name,
+                    &self.node,
+                )
     }
 }
 

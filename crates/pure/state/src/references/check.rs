@@ -155,11 +155,12 @@ impl CheckConfiguration {
         for entry in &entries {
             add(entry.kind(), &tenancy_of(entry), entry.name(), Reference::of_entry(entry));
         }
-        for partition in reader.query(&query::PartitionList) {
-            let partition = &partition.name;
-            if self.partition.as_ref().is_some_and(|it| it != partition) {
-                continue;
-            }
+        // The list would mark the result as filtered because of partitions that were not asked for.
+        let partitions: Vec<Str> = match &self.partition {
+            Some(partition) => vec![partition.clone()],
+            None => reader.query(&query::PartitionList).iter().map(|it| it.name.clone()).collect(),
+        };
+        for partition in &partitions {
             for row in reader.query(&query::PreparedQueryList { partition: partition.clone() }) {
                 // The ID of an unnamed query is the permission to execute it.
                 let name = if row.is_named() { &*row.name } else { "(unnamed)" };
@@ -211,12 +212,7 @@ fn add_referrer(referrers: &mut Vec<Str>, referrer: &Str) {
 
 /// Formats `"[[partition/]namespace/]name"`.
 fn quoted_in(tenancy: &Tenancy, name: &str) -> String {
-    let text = match (&*tenancy.partition, &*tenancy.namespace) {
-        (DEFAULT, DEFAULT) => name.to_owned(),
-        (DEFAULT, namespace) => format!("{namespace}/{name}"),
-        (partition, namespace) => format!("{partition}/{namespace}/{name}"),
-    };
-    quoted(&text)
+    quoted(&model::FullName::new("", tenancy, name).short().to_string())
 }
 
 fn quoted(name: &str) -> String {

@@ -9,7 +9,7 @@ use super::{
     trail::Verdict,
 };
 use crate::{
-    commands::{DNS_TOKEN_FLAGS, agent_token_command},
+    commands::{DNS_TOKEN_FLAGS, agent_token_command, tenancy_flag},
     health::is_critical,
     report::{Code, Finding, Status},
 };
@@ -27,7 +27,13 @@ pub enum DnsAccess {
 
 /// Evaluates the DNS token of the agent on `node`. A fault is only a warning unless DNS
 /// `is_required`, because an application behind a transparent proxy may call without using DNS.
-pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) -> Finding {
+pub fn token(
+    target: &Target,
+    node: &str,
+    partition: &str,
+    access: DnsAccess,
+    is_required: bool,
+) -> Finding {
     let subject = format!("the DNS token of node {node}");
     let summary = match access {
         DnsAccess::Allowed => {
@@ -47,11 +53,12 @@ pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) 
             target.service.name
         ));
     }
+    let flags = DNS_TOKEN_FLAGS.to_owned() + &tenancy_flag("partition=", partition);
     finding
         .detail("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
         .detail("Run the command on that node. It lets DNS clients look up every service and node.")
         .detail("Set acl.tokens.dns or acl.enable_token_persistence to keep it across restarts.")
-        .command(agent_token_command("dns", DNS_TOKEN_FLAGS))
+        .command(agent_token_command("dns", &flags))
 }
 
 /// Returns the addresses that DNS answers with, for the instances that have a port.

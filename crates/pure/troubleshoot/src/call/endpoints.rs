@@ -7,6 +7,7 @@ use model::{
     CheckServiceNode, CheckStatus, ConfigEntry, HealthCheck,
     catalog::{NODE_MAINTENANCE, Proximity, SERVICE_MAINTENANCE_PREFIX},
 };
+use syntax::shell::quoted;
 
 use super::{
     dead_end::DeadEnd,
@@ -100,7 +101,22 @@ pub fn hidden_from_proxy(source: &Target, member: &Member) -> Finding {
     let description = &member.cluster.description;
     let summary = format!("the token of the sidecar of {source} may not read {description}");
     let needs = "It needs service:read on the service and its sidecar, and node:read on the nodes.";
-    with_new_token(Finding::new(Code::TokenUpstreamHidden, summary).detail(needs), source)
+    let finding = Finding::new(Code::TokenUpstreamHidden, summary).detail(needs);
+    let own = &source.service.tenancy.partition;
+    let local = member.target.as_ref().filter(|target| target.peer.is_local());
+    let Some(target) = local.filter(|target| target.service.tenancy.partition != *own) else {
+        return with_new_token(finding, source);
+    };
+    // No token of the caller's partition can have a rule for another one.
+    let command = format!(
+        "consul services export -partition={} -namespace={} -name={} -consumer-partitions={}",
+        quoted(&target.service.tenancy.partition),
+        quoted(&target.service.tenancy.namespace),
+        quoted(&target.service.name),
+        quoted(own)
+    );
+    Finding { commands: vec![command], ..finding }
+        .detail("An export to the caller's partition grants that. The sidecar needs no restart.")
 }
 
 /// Evaluates a cluster that has no healthy endpoint.

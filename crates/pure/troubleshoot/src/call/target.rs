@@ -4,17 +4,16 @@ use std::fmt;
 
 use mesh::plan::{EndpointsQuery, Plan};
 use model::{
-    PeerName, Scope, ServiceName, Str, Tenancy,
+    FullName, PeerName, Scope, ServiceName, Str, Tenancy,
     catalog::SIDECAR_SUFFIX,
     intention::Service,
     mesh::{discovery_chain::ChainTarget, traffic::FlowEnd},
-    tenancy::DEFAULT,
 };
 use syntax::spelling::closest;
 
 use crate::{
-    commands::tenancy_flag,
-    destination::{in_full, service_name},
+    commands::tenancy_flags,
+    destination::service_name,
     report::{Code, Finding},
 };
 
@@ -90,26 +89,23 @@ impl Target {
             && self.service.name.matches(&other.service.name)
     }
 
-    /// Returns the name as an argument of `consul troubleshoot call`, unquoted. A namespace that is
-    /// omitted would be read as that of `source` for an imported service.
-    pub(super) fn argument(&self, source: &Tenancy) -> String {
-        let Service { name, tenancy } = &self.service;
-        match (&*self.peer, &*source.namespace) {
-            ("", _) => self.qualified_name(),
-            (peer, DEFAULT) => format!("peer:{peer}/{}", self.qualified_name()),
-            (peer, _) => format!("peer:{peer}/{}/{name}", tenancy.namespace),
-        }
+    pub(super) fn full_name(&self) -> FullName<'_> {
+        FullName::new(&self.peer, &self.service.tenancy, &self.service.name)
     }
 
     /// Returns the flags that select the service's partition and namespace, each after a space.
     pub(super) fn tenancy_flags(&self) -> String {
         let Tenancy { partition, namespace } = &self.service.tenancy;
-        tenancy_flag("partition=", partition) + &tenancy_flag("namespace=", namespace)
+        tenancy_flags(partition, namespace)
     }
 
     fn qualified_name(&self) -> String {
         let service = &self.service;
-        if self.is_local() { in_full(service) } else { service_name(service).to_string() }
+        if self.is_local() {
+            self.full_name().short().to_string()
+        } else {
+            service_name(service).to_string()
+        }
     }
 }
 

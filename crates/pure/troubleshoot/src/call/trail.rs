@@ -36,7 +36,7 @@ impl CallRequest {
     /// Returns the command that traces this call with `flag`, which may be empty.
     pub(super) fn command(&self, flag: &str) -> String {
         let [source, destination] =
-            [&self.source_target(), &self.destination].map(|it| it.argument(&self.source.tenancy));
+            [&self.source_target(), &self.destination].map(|it| it.full_name().to_string());
         let command = format!("consul troubleshoot call {flag}");
         format!("{} {}", command.trim_end(), quote_arguments(&[&source, &destination]))
     }

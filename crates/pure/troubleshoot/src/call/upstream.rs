@@ -215,7 +215,7 @@ impl<'f> UpstreamFacts<'f> {
                     .detail("Correct its destination_peer, _namespace or _partition.")
                     .detail(format!(
                         "To trace that upstream, name {}.",
-                        quoted(&other.argument(&self.plan.tenancy))
+                        quoted(&other.full_name().to_string())
                     ))
             }
             None if destination.is_local() && nearby.lacks(name) && nearby.exporters.is_empty() => {

@@ -31,7 +31,7 @@ pub fn waiting(server: &ServerProgress) -> Option<Finding> {
     let finding = Finding::new(Code::AgentCaRotation, summary)
         .detail("The previous CA stays trusted until then. The rotation ends by itself.")
         .detail(format!("Start or repair {name}. If it is gone for good, remove it:"));
-    Some(finding.command(format!("consul cluster remove {}", quoted(name))))
+    Some(finding.command(format!("consul cluster remove -partition default {}", quoted(name))))
 }
 
 #[cfg(test)]

@@ -97,7 +97,7 @@ pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], ag
 pub fn partition_advice(partition: &str) -> Option<String> {
     let flag = partition_flag(partition);
     let name = quoted(partition);
-    (!flag.is_empty()).then(|| {
+    (!matches!(partition, "" | model::tenancy::DEFAULT)).then(|| {
         format!(
             "The partition must exist (consul partition create -name={name}), and the token must \
              be created with{flag}."

@@ -1,14 +1,14 @@
 //! Turns the facts about a destination into findings, in the order of a call's path.
 
-use model::{QualifiedName, Tenancy, tenancy::DEFAULT};
-use syntax::shell::{quote_arguments, quoted};
+use model::{FullName, QualifiedName, tenancy::DEFAULT};
+use syntax::shell::quoted;
 
 use super::{
     facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
-    wording::{Owner, Subject, describe_fault, in_full, qualified, service_in, service_name},
+    wording::{Owner, Subject, describe_fault, qualified, service_in, service_name},
 };
 use crate::{
-    commands::tenancy_flag,
+    commands::{pair_arguments, tenancy_flag},
     health::availability,
     report::{Code, Finding, Status},
 };
@@ -85,20 +85,6 @@ impl View<'_> {
         !self.subject.peer.is_local() || !self.subject.source.peer.is_local()
     }
 
-    /// Returns the source as the destination's cluster writes it, if that is known.
-    fn source_argument(self) -> Option<String> {
-        let source = &self.subject.source.service;
-        let peer = &self.facts.consumer;
-        match self.crosses_peering() {
-            true => is_one_name(peer).then(|| format!("peer:{peer}/{}", qualified(source))),
-            false if source.tenancy == self.subject.destination.tenancy => Some(in_full(source)),
-            false => {
-                let Tenancy { partition, namespace } = &source.tenancy;
-                Some(format!("{partition}/{namespace}/{}", source.name))
-            }
-        }
-    }
-
     /// Returns the source and `destination` as the arguments of a command.
     fn arguments(self, destination: &QualifiedName) -> Option<String> {
         let partition = &self.facts.partition;
@@ -106,8 +92,16 @@ impl View<'_> {
         if ![&**partition, &*destination.name, &*source.name].iter().all(|name| is_one_name(name)) {
             return None;
         }
-        let destination = in_full(&service_in(partition, destination));
-        Some(quote_arguments(&[&self.source_argument()?, &destination]))
+        // The destination's cluster has its own name for the source's, which may be unknown.
+        let peer: &str = if self.crosses_peering() { &self.facts.consumer } else { "" };
+        if self.crosses_peering() && !is_one_name(peer) {
+            return None;
+        }
+        let destination = service_in(partition, destination);
+        Some(pair_arguments(
+            FullName::new(peer, &source.tenancy, &source.name),
+            FullName::new("", &destination.tenancy, &destination.name),
+        ))
     }
 
     fn export(self, name: &str) -> Finding {

@@ -9,7 +9,7 @@ use super::{
     wording::{Subject, qualified},
 };
 use crate::{
-    commands::tenancy_flag,
+    commands::consul_tenancy_flag,
     report::{Code, Finding},
 };
 
@@ -49,9 +49,9 @@ impl NoReply {
         let partition = plain_name(&self.remote_partition);
         let partition = if partition.is_empty() { DEFAULT } else { &*partition };
         let namespace = &*destination.tenancy.namespace;
-        let in_partition = tenancy_flag("partition", partition);
-        let flags = format!("{in_partition}{}", tenancy_flag("namespace", namespace));
-        // `consul watch` has no flags for the tenancy.
+        let in_partition = consul_tenancy_flag("partition", partition);
+        let flags = format!("{in_partition}{}", consul_tenancy_flag("namespace", namespace));
+        // Consul's `watch` has no flags for the tenancy.
         let environment: String = [("PARTITION", partition), ("NAMESPACE", namespace)]
             .iter()
             .filter(|(_, value)| *value != DEFAULT)

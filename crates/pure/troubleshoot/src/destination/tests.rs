@@ -240,7 +240,7 @@ fn reply_does_not_reveal_an_unexported_service() {
     let mut east = East::healthy();
     east.export("north");
     assert_eq!(east.reply(), East::default().reply());
-    let command = "consul services export -name api -consumer-peers west";
+    let command = "consul services export -partition default -namespace default -name api -consumer-peers west";
     assert_eq!(last(&east.peer_view()).commands, [command]);
     assert_eq!(last(&east.own_view("west")).details[0], "It is exported only to: north.");
 }
@@ -271,7 +271,7 @@ fn lists_near_misses_only_in_the_destination_cluster() {
         assert!(details.contains(expected), "{details}");
     }
     assert!(!details.contains("billing"), "{details}");
-    let command = "consul intention create -replace peer:west/web api";
+    let command = "consul intention create -replace peer:west/default/web default/default/api";
     assert_eq!(last(&east.peer_view()).commands, [command]);
 }
 

@@ -4,7 +4,6 @@ use model::{
     PeerName, QualifiedName, ServiceKind, Str, Tenancy,
     intention::{Caller, Service},
     mesh::traffic::FlowEnd,
-    tenancy::DEFAULT,
 };
 
 use super::facts::{Fault, Path, PathKind};
@@ -99,7 +98,8 @@ fn add_remedy(finding: &mut Finding, path: &Path, cause: Cause, owner: Owner<'_>
             _ if owner.label.contains([' ', '/']) => (ServiceKind::ConnectProxy, "SERVICE"),
             _ => (ServiceKind::ConnectProxy, owner.label),
         };
-        let template = token_commands(&kind, &Tenancy::of_partition(DEFAULT), name).join(" && ");
+        let tenancy = Tenancy { partition: "PARTITION".into(), namespace: owner.namespace.into() };
+        let template = token_commands(&kind, &tenancy, name).join(" && ");
         finding.details.push(format!("For example: {template}"));
         finding.details.push("`consul troubleshoot proxies` prints the exact command.".to_owned());
     }
@@ -261,12 +261,4 @@ pub(crate) fn service_name(Service { name, tenancy }: &Service) -> QualifiedName
 pub(crate) fn service_in(partition: &Str, name: &QualifiedName) -> Service {
     let tenancy = Tenancy { partition: partition.clone(), namespace: name.namespace.clone() };
     Service { name: name.name.clone(), tenancy }
-}
-
-/// Formats `[[partition/]namespace/]name`.
-pub(crate) fn in_full(service: &Service) -> String {
-    match &*service.tenancy.partition {
-        DEFAULT => qualified(service),
-        partition => format!("{partition}/{}/{}", service.tenancy.namespace, service.name),
-    }
 }

@@ -3,7 +3,10 @@
 //! A firewall may admit the callers but not the leader. A failed connection is therefore a problem
 //! only if a caller shares the leader's machine.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use mesh::HostPort;
 use model::{
@@ -122,7 +125,16 @@ pub fn imported_endpoints(
     ranked.into_iter().map(|(_, endpoint)| endpoint).collect()
 }
 
-pub(super) fn add_findings(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings<'_>) {
+pub(super) fn add_findings(
+    dials: &[(ImportedEndpoint, DialOutcome)],
+    reached: &BTreeSet<ServiceName>,
+    found: &mut Findings<'_>,
+) {
+    // Successful calls verify an address only if the service has no other.
+    let verifies_address = |service: &Str| {
+        reached.contains(&ServiceName::of(service).folded())
+            && dials.iter().filter(|(it, _)| it.service == *service).nth(1).is_none()
+    };
     let mut results = BTreeMap::<_, (Vec<Str>, bool)>::new();
     for (endpoint, outcome) in dials {
         let address = HostPort { address: endpoint.host.clone(), port: endpoint.port }.to_string();
@@ -143,7 +155,9 @@ pub(super) fn add_findings(dials: &[(ImportedEndpoint, DialOutcome)], found: &mu
             DialOutcome::Failed { reason } | DialOutcome::NoHandshake { reason } => reason.clone(),
         };
         if !has_caller_on_leader && !matches!(outcome, DialOutcome::NoHandshake { .. }) {
-            inconclusive.push(format!("{address} ({reason})"));
+            if !services.iter().any(verifies_address) {
+                inconclusive.push(format!("{address} ({reason})"));
+            }
         } else if matches!(outcome, DialOutcome::Failed { .. }) {
             let (host, port) = split_host_port(&address);
             let command = format!("nc -vz -w 5 -- {} {}", quoted(host), quoted(port));

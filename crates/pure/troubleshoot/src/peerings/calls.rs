@@ -3,21 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    PeerName, QualifiedName, Str,
+    PeerName, QualifiedName, ServiceName, Str,
     mesh::traffic::{CURRENT_AGE, FlowEnd, FlowState},
     peering::{Finding, Peering},
     tenancy::DEFAULT,
 };
 use state::{Reader, Store, exports::is_mesh_service, query::LeaderView};
-use syntax::shell::quote_arguments;
 
-use super::{
-    DiagnosisInput, Findings,
-    exports::Exports,
-    imports::upstreams,
-    report::{Report, partition_flag},
-};
+use super::{DiagnosisInput, Findings, exports::Exports, imports::upstreams, report::Report};
 use crate::{
+    commands::trace_command,
     destination::{Inquiry, Subject, cached_peer_facts, service_name},
     pairs::{Pair, PairFlows, folded},
     proxies::ProxyReport,
@@ -41,6 +36,8 @@ pub(super) struct Activity {
     pub(super) caveat: Option<&'static str>,
     /// The exports, case-folded, to which the peer's latest calls succeeded.
     pub(super) working: BTreeSet<QualifiedName>,
+    /// The imports, case-folded, to which the latest calls of a local service succeeded.
+    pub(super) reached: BTreeSet<ServiceName>,
 }
 
 /// Returns the inquiries whose replies the diagnosis reads through [`LeaderView::peer_reply`].
@@ -139,6 +136,10 @@ pub(super) fn add_findings(
         let is_current = seen.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
         let works = status == Status::Ok && seen.state == FlowState::Succeeding && is_current;
         activity.working.extend((works && !is_outgoing).then(|| destination.service.clone()));
+        // The calls to a local name may have gone to another of its targets.
+        if works && destination.peer.matches(&peering.name) {
+            activity.reached.insert(ServiceName::of(&destination.service.to_string()).folded());
+        }
         let is_undecided = matches!(status, Status::Ok | Status::Unknown)
             && !works
             && !seen.is_denied_on_purpose();
@@ -280,6 +281,7 @@ impl Failures {
         let advice = advice.collect();
         let is_broken = status == Status::Broken;
         let outcome = if is_broken { "fail" } else { "may fail" };
+        let command = trace_command(source.full_name(), destination.full_name());
         let [source, destination] = [source, destination].map(|it| Str::from(it.to_string()));
         let mut report = Report::new(if self.count == 1 {
             format!("recent calls {outcome}")
@@ -297,9 +299,6 @@ impl Failures {
             }
             report = report.merge(own);
         }
-        let flag = partition_flag(found.context.store, found.context.partition);
-        let command =
-            format!("consul troubleshoot call{flag} {}", quote_arguments(&[&source, &destination]));
         if self.count == 1 {
             report = report.with_step("To trace them:", command, "");
         }

@@ -18,7 +18,7 @@ use super::{
 use crate::report;
 
 pub use commands::peering_command;
-pub(super) use commands::{partition_flag, with_export_steps};
+pub(super) use commands::with_export_steps;
 pub use connection::NO_GATEWAY_WARNING;
 pub(super) use connection::{render_finding as render_connection, split_host_port};
 pub(super) use quota::render_finding as render_quota;

@@ -29,6 +29,7 @@ fn removal() -> Removal {
         unmarked_until: None,
         index: 7,
         log_time: 0,
+        is_confined: false,
     }
 }
 
@@ -145,6 +146,7 @@ fn removal_itself_shows_what_no_denial_covers() {
         ),
         (recorded(Removal { unmarked_until: Some(NOW), ..removal() }), ""),
         (recorded(Removal { kind: RemovalKind::Left, ..removal() }), "removal.open-connections"),
+        (recorded(Removal { is_confined: true, ..removal() }), "removal.open-connections"),
         (recorded(Removal { services, ..removal() }), "removal.gateway"),
         (recorded(Removal { server, ..removal() }), "removal.server"),
         (HostRemoval { strays: vec!["n/web".into()], ..recorded(removal()) }, "removal.strays"),

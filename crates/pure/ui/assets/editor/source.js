@@ -22,33 +22,32 @@ const without = (object, names) => Object.fromEntries(Object.entries(object).fil
  */
 export async function reviewIntention(form, host) {
   const typed = (/** @type {string} */ name) => String(new FormData(form).get(name) ?? "").trim();
-  const [Peer, Name, destination] = ["SourcePeer", "SourceName", "DestinationName"].map(typed);
+  const [Peer, fullName, destination] = ["SourcePeer", "SourceName", "DestinationName"].map(typed);
+  const [Name, Namespace] = fullName.split("/").reverse();
   const Permissions = JSON.parse(permissionsField(form).value);
   if (!Permissions.length) return host.showError(form, "Add a permission, or choose Allow or Deny.");
-  if (/\/|^\.\.?$/.test(Name) || /\/|^\.\.?$/.test(destination)) {
-    return host.showError(form, "Enter plain service names. For a source in another namespace or partition, edit the config entry.");
-  }
+  if (/^\.\.?$/.test(destination)) return host.showError(form, "Browsers cannot send this name. Use the command line instead.");
   const url = new URL(form.dataset.config ?? "", location.origin);
   const response = await host.authFetch(`${url.pathname}/service-intentions/${encodeURIComponent(destination)}${url.search}`);
   const exists = response.status !== 404;
   if (exists && !response.ok) return host.showError(form, `Cannot read the stored intentions. ${await response.text()}`);
   const stored = exists ? await response.json() : { Kind: "service-intentions", Name: destination, Sources: [] };
   const sources = /** @type {Json[]} */ (stored.Sources);
-  const sameCallers = sources.filter(
-    (source) => !source.Namespace && !source.Partition && !source.SamenessGroup && `${source.Peer ?? ""}/${source.Name}`.toLowerCase() === `${Peer}/${Name}`.toLowerCase(),
-  );
+  const impliedNamespace = Peer ? "default" : url.searchParams.get("ns");
+  const key = (/** @type {Json} */ source) => `${source.Peer ?? ""}/${source.Namespace || impliedNamespace}/${source.Name}`.toLowerCase();
+  const sameCallers = sources.filter((source) => !source.Partition && !source.SamenessGroup && key(source) === key({ Peer, Namespace, Name }));
   const old = sameCallers.find((source) => source.Name === Name && (source.Peer ?? "") === Peer);
   if (!old && sameCallers.length) {
     return host.showError(form, `Not saved: names match regardless of case, and there is an intention for "${sameCallers[0].Name}". Edit or delete that one.`);
   }
   /** @type {Json} */
-  const source = { ...without(old ?? (Peer ? { Name, Peer } : { Name }), ["Action"]), Permissions, Description: typed("Description") || undefined };
+  const source = { ...without(old ?? { Name, Namespace, Peer: Peer || undefined }, ["Action"]), Permissions, Description: typed("Description") || undefined };
   const Sources = old ? sources.map((other) => (other === old ? source : other)) : [...sources, source];
   const before = without(stored, ["CreateIndex", "ModifyIndex", "Hash"]);
   const body = indented({ ...before, Sources: Sources.map((other) => without(other, LEGACY_FIELDS)) });
   if (body === indented(before)) return host.showError(form, "There are no changes to save.");
   url.searchParams.set("cas", stored.ModifyIndex ?? 0);
-  openReview(form, [exists ? indented(before) : "", body], concurrentChange(form, [Peer, Name, destination], old), async () => {
+  openReview(form, [exists ? indented(before) : "", body], concurrentChange(form, [Peer, fullName, destination], old), async () => {
     if (await host.write(form, url.pathname + url.search, { method: "PUT", body })) return;
     host.showError(form, "Not saved: the destination's intentions were modified during the review. Review your changes again.");
     await reviewIntention(form, host);

@@ -28,6 +28,8 @@ export function body(form) {
       if (words(field).length) json[field.name] = words(field);
     } else if (kind === "each") {
       for (const word of words(field)) (json[field.name] ??= []).push(JSON.parse((field.dataset.each ?? "").replace('"$"', JSON.stringify(word))));
+    } else if (kind === "source") {
+      [json.SourceName, json.SourceNS] = field.value.trim().split("/").reverse();
     } else if (kind === "flag") json[field.name] = !isUnchecked;
     else if (kind === "empty-list") json[field.name] ??= isUnchecked ? null : [];
     else if (kind === "number") json[field.name] = field.value ? Number(field.value) : null;
@@ -54,7 +56,12 @@ export function expandPattern(pattern, form, response = {}) {
 }
 
 /** Returns the API path that a form is submitted to. @param {HTMLFormElement} form */
-export const requestPath = (form) => expandPattern((form.dataset.send ?? "").split(" ")[1], form);
+export function requestPath(form) {
+  const typed = new FormData(form);
+  // Without its peer, the namespace of an intention's source would have to exist in this cluster.
+  const names = typed.get("SourcePeer") ? { SourceName: `peer:${typed.get("SourcePeer")}/${String(typed.get("SourceName")).trim()}` } : {};
+  return expandPattern((form.dataset.send ?? "").split(" ")[1], form, names);
+}
 
 /**
  * Validates the fields and shows errors next to them. Returns true if all are valid.
@@ -118,7 +125,7 @@ export function updateCommands(form) {
     else if (name === "call") setText(target, isFilled ? quoted(location.origin + requestPath(form)) : example);
     else if (name === "flags") setText(target, flags(form));
     else if (name === "file") setText(target, JSON.stringify(body(form), null, 2));
-    else if ("inFile" in target.dataset) setText(target, value ? JSON.stringify(value) : example);
+    else if ("inFile" in target.dataset) setText(target, value || isFilled ? JSON.stringify(body(form)[name] ?? "") : example);
     else setText(target, value ? quoted(value) : example);
   }
 }

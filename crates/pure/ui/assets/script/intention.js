@@ -18,7 +18,6 @@ export async function confirmReplace(form, isConfirmed) {
   if (!notice) return true;
   const desired = body(form);
   const lookup = new URL(requestPath(form), location.origin);
-  if (desired.SourcePeer) lookup.searchParams.set("source", `peer:${desired.SourcePeer}/${desired.SourceName}`);
   const response = await authFetch(lookup.pathname + lookup.search);
   notice.hidden = true;
   if (response.status === 404) return hasNoOtherSpelling(form, desired, lookup);
@@ -39,7 +38,8 @@ export async function confirmReplace(form, isConfirmed) {
   notice.dataset.confirmation = fingerprint;
   const effect = permissions ? `has ${permissions} L7 ${permissions === 1 ? "permission" : "permissions"}` : `is ${stored.Action}`;
   const described = losesDescription ? ` ("${stored.Description}")` : "";
-  const text = `The intention ${desired.SourceName} → ${desired.DestinationName} ${effect}${described}. Replace it with ${desired.Action}?`;
+  const source = [desired.SourceNS, desired.SourceName].filter(Boolean).join("/");
+  const text = `The intention ${source} → ${desired.DestinationName} ${effect}${described}. Replace it with ${desired.Action}?`;
   setText(/** @type {HTMLElement} */ (find("[data-text]", notice)), text);
   notice.hidden = false;
   notice.scrollIntoView({ block: "nearest" });
@@ -69,7 +69,7 @@ async function hasNoOtherSpelling(form, desired, lookup) {
   const key = (/** @type {Record<string, any>} */ { Name, Peer, Namespace, Partition }) =>
     JSON.stringify([Name, Peer ?? "", Namespace || namespace, Partition || partition]).toLowerCase();
   const sources = /** @type {Record<string, any>[]} */ (entry.Sources);
-  const other = sources.find((source) => key(source) === key({ Name: desired.SourceName, Peer: desired.SourcePeer }));
+  const other = sources.find((source) => key(source) === key({ Name: desired.SourceName, Namespace: desired.SourceNS, Peer: desired.SourcePeer }));
   if (!other) return true;
   const caller = other.Peer ? `"${other.Name}" of peer "${other.Peer}"` : `"${other.Name}"`;
   showError(form, `Not saved: names match regardless of case, and there is an intention for ${caller}. Edit or delete that one.`);

@@ -16,7 +16,9 @@ const base = () => document.body.dataset.base ?? "/ui/";
 function destination(form) {
   const then = new URLSearchParams(location.search).get("then");
   const next = new URL(base() + (then ?? ""), location.origin);
-  return then && next.pathname.startsWith(base()) ? next.href : (form.dataset.login ?? base());
+  const page = then && next.pathname.startsWith(base()) ? next.href : (form.dataset.login ?? base());
+  // With `start`, the server redirects to a partition and namespace that the new token can read.
+  return page.endsWith("/services") ? `${page}?start` : page;
 }
 
 /** Verifies the entered token and logs in with it. @param {HTMLFormElement} form */

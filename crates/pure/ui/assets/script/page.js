@@ -128,6 +128,7 @@ async function fetchPage() {
   const page = parseHtml(await response.text());
   if (location.href !== requestedUrl) return null;
   if (!find(".shell", page)) throw new Error(`${response.status}`);
+  if (response.redirected) history.replaceState(null, "", response.url);
   fetchedPath = location.pathname + location.search;
   // The server rejected the token, and the fetched page shows a notice about it.
   if (page.body.dataset.visitor === "former") clearToken();

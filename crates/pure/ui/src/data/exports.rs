@@ -6,7 +6,7 @@ use model::{ConfigEntry, PeerName, Scope, ServiceName, Str, Tenancy, config_entr
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
-use super::intentions::service_names;
+use super::{intentions::service_names, tenancies::Tenancies};
 use crate::{location::PageLocation, url::element_id};
 
 /// The exportable services and the current state of the `exported-services` entry.
@@ -17,7 +17,7 @@ pub struct Exports {
     pub index: u64,
     /// The entry's metadata, preserved on write.
     pub meta: BTreeMap<Str, Str>,
-    /// Every selectable service, sorted by namespace and name.
+    /// Every selectable service of the partition, sorted by namespace and name.
     pub choices: Vec<ExportChoice>,
 }
 
@@ -45,19 +45,28 @@ impl ExportChoice {
 impl Exports {
     /// Reads the form's data. `peer` must be spelled as in the stored peering, because consumer
     /// names are compared case-sensitively.
-    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, peer: &PeerName) -> Self {
-        let Tenancy { partition, namespace } = &location.tenancy;
-        let registered = service_names(reader, location, Scope::local(partition));
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        location: &PageLocation,
+        tenancies: &Tenancies,
+        peer: &PeerName,
+    ) -> Self {
+        let partition = &location.tenancy.partition;
         let mut choices: BTreeMap<(Str, ServiceName), ExportChoice> = BTreeMap::new();
         let choice = |namespace: &Str, name: &ServiceName| ExportChoice {
             name: name.clone(),
             namespace: namespace.clone(),
             is_chosen: false,
             others: Vec::new(),
-            exists: name.is_wildcard() || registered.contains(name.as_str()),
+            exists: name.is_wildcard(),
         };
-        for name in [Str::from("*")].iter().chain(&registered).map(ServiceName::from) {
-            choices.insert((namespace.clone(), name.clone()), choice(namespace, &name));
+        for namespace in &tenancies.namespaces {
+            let location = location.in_namespace(namespace);
+            let registered = service_names(reader, &location, Scope::local(partition));
+            for name in [Str::from("*")].iter().chain(&registered).map(ServiceName::from) {
+                let row = ExportChoice { exists: true, ..choice(namespace, &name) };
+                choices.insert((namespace.clone(), name), row);
+            }
         }
         let query = query::ConfigEntryGet {
             tenancy: Tenancy::of_partition(partition),

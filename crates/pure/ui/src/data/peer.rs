@@ -14,7 +14,11 @@ use state::{Reader, exports::ResolvedExport, query};
 use troubleshoot::topology::mesh_endpoints_query;
 
 use super::{PeerCallers, service_row::ServiceRow};
-use crate::{live::LivePeerings, location::PageLocation, url::element_id};
+use crate::{
+    live::LivePeerings,
+    location::{PageLocation, full_name},
+    url::element_id,
+};
 
 /// Data for the peer page, in addition to the summary in the peer's [`PeerRow`](super::PeerRow).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +69,10 @@ pub struct ExportRow {
 }
 
 impl ExportRow {
+    pub(crate) fn full_name(&self) -> String {
+        full_name(&self.namespace, &self.name)
+    }
+
     /// Returns the HTML `id` of the row.
     pub(crate) fn element_id(&self) -> String {
         element_id("e", &[&self.namespace, &self.name])

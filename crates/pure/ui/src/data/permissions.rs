@@ -41,7 +41,20 @@ pub struct PagePermissions {
 impl PagePermissions {
     pub(super) fn read(reader: &Reader<'_>, page: &Page) -> Self {
         let tenancy = &page.location.tenancy;
-        let read_permission = |resource, names| {
+        let partition = Tenancy::of_partition(&tenancy.partition);
+        let all_namespaces = Tenancy::all_namespaces(&tenancy.partition);
+        let any_node = permission(Resource::Node, Access::Read, Names::Any, tenancy);
+        let read_permission = |resource: Resource, names| {
+            let tenancy = match resource {
+                Resource::Peering => &partition,
+                // The namespace is the peer's, and access to imports does not depend on it.
+                Resource::Service | Resource::Node if !page.location.peer.is_local() => {
+                    &all_namespaces
+                }
+                // Nodes belong to the partition, but a namespace's own rules can grant them too.
+                Resource::Node if reader.missing_permission(&any_node).is_some() => &partition,
+                _ => tenancy,
+            };
             let names = if is_named_resource(resource) { names } else { Names::Unnamed };
             permission(resource, Access::Read, names, tenancy)
         };
@@ -82,14 +95,14 @@ impl PagePermissions {
 impl UiAction {
     fn required_permissions(self, page: &Page) -> Required {
         let tenancy = &page.location.tenancy;
+        let partition = Tenancy::of_partition(&tenancy.partition);
         let any = |resource| permission(resource, Access::Write, Names::Any, tenancy);
         match (self, &page.topic) {
             (Self::ManagePeerings, _) => {
-                let partition = Tenancy::of_partition(&tenancy.partition);
                 Permission::unnamed(Resource::Peering, Access::Write, &partition)
             }
             (Self::ExportServices, _) => {
-                required_to_delete(tenancy, "exported-services", &tenancy.partition)
+                required_to_delete(&partition, "exported-services", &tenancy.partition)
             }
             (Self::WriteIntentions, PageKind::Service { name }) => {
                 Permission::named(Resource::Intention, Access::Write, tenancy, name)
@@ -169,6 +182,6 @@ pub(super) fn describe_missing(missing: MissingPermission) -> Str {
                 _ => permission.into(),
             }
         }
-        MissingPermission::Unnamed => "another permission".into(),
+        MissingPermission::Concealed(_) | MissingPermission::Unnamed => "another permission".into(),
     }
 }

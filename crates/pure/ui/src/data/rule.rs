@@ -14,7 +14,7 @@ use state::Reader;
 use troubleshoot::authorization::Effect;
 
 use super::permissions::describe_missing;
-use crate::url::element_id;
+use crate::{location::full_name, url::element_id};
 
 /// A single intention: source, destination and effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,22 +108,23 @@ impl Rule {
     /// Formats the API's `source` and `destination` parameters. Both state their namespace, which
     /// need not be that of the page.
     pub(crate) fn api_names(&self) -> [String; 2] {
-        let cluster = match (&*self.peer, &*self.source_partition) {
-            ("", "") => String::new(),
-            ("", partition) => format!("{partition}/"),
-            (peer, _) => format!("peer:{peer}/"),
+        let source = model::FullName {
+            peer: &self.peer,
+            partition: &self.source_partition,
+            namespace: &self.source_namespace,
+            name: &self.source,
         };
-        [
-            format!("{cluster}{}/{}", self.source_namespace, self.source),
-            format!("{}/{}", self.namespace, self.destination),
-        ]
+        let destination = model::FullName::in_namespace(&self.namespace, &self.destination);
+        [source.to_string(), destination.to_string()]
     }
 
     /// Formats the source without its peer: `web`, `team/web` or `finance/team/web`.
     pub(crate) fn source_name(&self) -> String {
         match &*self.source_partition {
-            "" => qualified_name(&self.source_namespace, &self.source),
-            partition => format!("{partition}/{}/{}", self.source_namespace, self.source),
+            "" => full_name(&self.source_namespace, &self.source),
+            partition => model::FullName::in_namespace(&self.source_namespace, &self.source)
+                .or_tenancy(partition, "")
+                .to_string(),
         }
     }
 
@@ -135,15 +136,19 @@ impl Rule {
         *self.namespace == *namespace
             && *self.source_namespace == *source_namespace
             && self.source_partition.is_empty()
-            && self.sameness_group.is_empty()
+            && self.is_addressable()
+    }
+
+    /// Returns `false` if the intention API would select another intention: it has no name for a
+    /// sameness group, and reads the text before a slash as a namespace.
+    pub(crate) fn is_addressable(&self) -> bool {
+        self.sameness_group.is_empty()
+            && !self.source.contains('/')
+            && !self.destination.contains('/')
     }
 
     /// Formats the destination: `db` or `team/db`.
     pub(crate) fn destination_name(&self) -> String {
-        qualified_name(&self.namespace, &self.destination)
+        full_name(&self.namespace, &self.destination)
     }
-}
-
-fn qualified_name(namespace: &str, name: &str) -> String {
-    if namespace == DEFAULT { name.to_owned() } else { format!("{namespace}/{name}") }
 }

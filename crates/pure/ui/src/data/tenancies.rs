@@ -4,6 +4,8 @@ use model::{Str, Tenancy, tenancy::ALL_NAMESPACES};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
+use crate::location::PageLocation;
+
 /// The visible partitions, and the visible namespaces of the page's partition, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Tenancies {
@@ -24,15 +26,23 @@ impl Tenancies {
         Self { partitions, namespaces: namespaces.iter().map(|row| row.name.clone()).collect() }
     }
 
-    /// Returns the kind and name of the part of `tenancy` that does not exist. A name that ACLs
+    /// Returns the kind and name of the part of `location` that does not exist. A name that ACLs
     /// hide is reported in the same way, so that the page does not reveal it.
-    pub(super) fn find_unknown<'t>(&self, tenancy: &'t Tenancy) -> Option<(&'static str, &'t Str)> {
-        let Tenancy { partition, namespace } = tenancy;
+    pub(super) fn find_unknown<'t>(
+        &self,
+        location: &'t PageLocation,
+    ) -> Option<(&'static str, &'t Str)> {
+        let Tenancy { partition, namespace } = &location.tenancy;
         if !contains(&self.partitions, partition) {
             return Some(("partition", partition));
         }
-        let is_known = &**namespace == ALL_NAMESPACES || contains(&self.namespaces, namespace);
+        // A peer's namespace need not exist in this cluster.
+        let is_known = !location.peer.is_local() || self.has_namespace(namespace);
         (!is_known).then_some(("namespace", namespace))
+    }
+
+    pub(crate) fn has_namespace(&self, name: &str) -> bool {
+        name == ALL_NAMESPACES || contains(&self.namespaces, name)
     }
 }
 

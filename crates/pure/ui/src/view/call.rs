@@ -74,12 +74,7 @@ fn command(context: &RenderContext<'_>, draft: &CallDraft) -> String {
     let own = &context.data.page.location.tenancy.namespace;
     let qualified = |peer: &str, partition: &str, namespace: &str, service: &str| {
         let namespace = if namespace.is_empty() { &**own } else { namespace };
-        let name = format!("{namespace}/{service}");
-        match (peer, partition) {
-            ("", "") => name,
-            ("", _) => format!("{partition}/{name}"),
-            _ => format!("peer:{peer}/{name}"),
-        }
+        model::FullName { peer, partition, namespace, name: service }.to_string()
     };
     let source = qualified(&draft.source_peer, "", &draft.source_namespace, &draft.source);
     let destination =

@@ -94,15 +94,9 @@ fn caller_row(context: &RenderContext<'_>, CallerRow { rule, decision }: &Caller
             (effect_badge(Effect::Deny), reason)
         }
     };
-    let is_same_tenancy = rule.source_namespace == context.data.page.location.tenancy.namespace
-        && rule.source_partition.is_empty();
     Row {
         id: rule.element_id(),
-        caller: if is_same_tenancy {
-            display_name(&rule.source)
-        } else {
-            display_name(&rule.source_name())
-        },
+        caller: display_name(&rule.source_name()),
         cluster: Some(ClusterLabel::new(context, &rule.peer)),
         mark,
         reason,

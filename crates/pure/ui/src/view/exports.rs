@@ -13,6 +13,7 @@ use crate::{
     command::Commands,
     context::RenderContext,
     data::{ExportChoice, Exports, UiAction},
+    location::full_name,
     page::{PAGE_SIZE, Tab},
 };
 
@@ -55,8 +56,12 @@ impl<'a> View<'a> {
         if !exports.meta.is_empty() {
             entry["Meta"] = json!(exports.meta);
         }
-        let rows: Vec<Row<'a>> =
-            exports.choices.iter().map(|choice| row(choice, &exports.peer)).collect();
+        let has_namespaces = exports.choices.iter().any(|choice| &*choice.namespace != DEFAULT);
+        let rows: Vec<Row<'a>> = exports
+            .choices
+            .iter()
+            .map(|choice| row(choice, &exports.peer, has_namespaces))
+            .collect();
         let elements = rows.iter().filter_map(|row| {
             let element =
                 if row.choice.is_chosen { &row.json_with_peer } else { &row.json_without_peer };
@@ -89,7 +94,7 @@ impl<'a> View<'a> {
     }
 }
 
-fn row<'a>(choice: &'a ExportChoice, peer: &str) -> Row<'a> {
+fn row<'a>(choice: &'a ExportChoice, peer: &str, has_namespaces: bool) -> Row<'a> {
     let element = |consumers: Vec<Consumer>| {
         let mut element = json!({"Name": &*choice.name, "Consumers": consumers});
         if &*choice.namespace != DEFAULT {
@@ -102,8 +107,9 @@ fn row<'a>(choice: &'a ExportChoice, peer: &str) -> Row<'a> {
     Row {
         id: choice.element_id(),
         name: match &*choice.name {
+            "*" if has_namespaces => format!("All services in {}", choice.namespace),
             "*" => "All services".to_owned(),
-            name => name.to_owned(),
+            name => full_name(&choice.namespace, name),
         },
         note: match (&*choice.name, choice.exists, others.len()) {
             ("*", ..) => "including services registered later".to_owned(),

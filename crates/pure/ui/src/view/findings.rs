@@ -108,6 +108,10 @@ impl FindingList {
             1 => "1 finding.".to_owned(),
             count => format!("{count} findings."),
         };
+        let headline = match &report.scope {
+            Some(scope) => format!("{headline} Checked only the servers and {scope}."),
+            None => headline,
+        };
         let rows = open.into_iter().map(|finding| FindingRow::new(context, finding)).collect();
         let footnote = last_backup(&report.servers);
         Self { footnote, ..Self::new(Status::of(findings), headline, rows) }

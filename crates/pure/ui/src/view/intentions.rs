@@ -61,6 +61,7 @@ struct Row<'a> {
     id: String,
     rule: &'a Rule,
     caller: String,
+    destination: String,
     cluster: ClusterLabel,
     mark: Badge,
     permissions: PermissionList,
@@ -76,7 +77,9 @@ impl<'a> View<'a> {
     ) -> Self {
         let list = &context.data.page.list;
         let matches_search = |rule: &&Rule| {
-            list.matches(&rule.peer, [&*rule.source, &*rule.destination, &*rule.description])
+            let source = rule.source_name();
+            let destination = rule.destination_name();
+            list.matches(&rule.peer, [&*source, &*destination, &*rule.description])
         };
         let mut rules: Vec<&Rule> = data.rules.iter().filter(matches_search).collect();
         let badges = rules.iter().map(|rule| rule_badge(rule));
@@ -88,7 +91,7 @@ impl<'a> View<'a> {
                 let is_target = |rule: &&Rule| {
                     rule.element_id() == **id
                         && rule.missing_permission.is_none()
-                        && rule.sameness_group.is_empty()
+                        && rule.is_addressable()
                 };
                 data.rules.iter().find(is_target)
             }
@@ -159,33 +162,29 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
     let id = rule.element_id();
     let mut menu = Menu::new(format!("{id}.name"))
         .with_missing_permission(rule.missing_permission.as_deref().map(str::to_owned));
-    let namespace = &context.data.page.location.tenancy.namespace;
-    let is_editable = rule.is_editable_in(namespace);
-    if is_editable {
+    let href = |path: &str| context.href_in_namespace("", &rule.namespace, path);
+    if rule.is_editable_in(&rule.namespace) {
         let (peer, source) = (rule.peer.clone(), rule.source.clone());
         let draft = IntentionDraft {
             peer: peer.into(),
             source: source.into(),
             destination: rule.destination.clone().into(),
         };
-        menu = menu.with_edit_link("Edit", context.href("intentions") + &draft.query("?"));
+        menu = menu.with_edit_link("Edit", href("intentions") + &draft.query("?"));
     }
-    if rule.namespace == *namespace {
-        let entry = ConfigPage::entry_path("service-intentions", &rule.destination);
-        menu = menu.with_link("Open config entry", context.href(&entry));
-    }
-    // The intention API cannot address a sameness group, and would delete the local source instead.
-    if rule.sameness_group.is_empty() {
+    let entry = ConfigPage::entry_path("service-intentions", &rule.destination);
+    menu = menu.with_link("Open config entry", href(&entry));
+    if rule.is_addressable() {
         let dialog = Dialog::Delete(id.as_str().into());
         menu = menu.with_delete(context.href("intentions") + &dialog.query());
     }
     Row {
         rule,
         caller: match &*rule.sameness_group {
-            "" if is_editable => display_name(&rule.source),
             "" => display_name(&rule.source_name()),
             group => format!("{} (sameness group {group})", display_name(&rule.source_name())),
         },
+        destination: display_name(&rule.destination_name()),
         permissions: PermissionList::new(&rule.permissions),
         jwt: rule.jwt.as_ref().filter(|_| rule.effect != Effect::Deny).map(describe_jwt),
         cluster: ClusterLabel::new(context, &rule.peer),
@@ -206,8 +205,8 @@ fn delete_dialog(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
     DeleteDialog {
         name: format!(
             "the intention from {} to {}",
-            display_name(&rule.source),
-            display_name(&rule.destination)
+            display_name(&rule.source_name()),
+            display_name(&rule.destination_name())
         ),
         warning: match &*rule.peer {
             "" => "Other intentions or the default policy will then apply to these connections.",
@@ -256,11 +255,13 @@ fn commands(context: &RenderContext<'_>, draft: &IntentionDraft, action: &str) -
     let api_path = context.api_path(&format!("/v1/connect/intentions/exact?{query}"));
     Commands::new("Kind = \"service-intentions\"\nName = ")
         .append_bound_in_file("DestinationName", &destination)
-        .append("\nSources = [\n  {\n    Name   = ")
+        .append("\nSources = [\n  {\n    Name      = ")
         .append_bound_in_file("SourceName", &source)
-        .append("\n    Peer   = ")
+        .append("\n    Namespace = ")
+        .append_bound_in_file("SourceNS", "")
+        .append("\n    Peer      = ")
         .append_bound_in_file("SourcePeer", &peer)
-        .append("\n    Action = ")
+        .append("\n    Action    = ")
         .append_bound_in_file("Action", action)
         .append("\n  }\n]")
         .add_command(format!("consul config write{} intentions.hcl", context.flags()))

@@ -32,6 +32,7 @@ use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{ExportRow, Peer, PeerRow, ServiceRow, UiAction},
+    location::full_name,
     page::{Dialog, PageKind, Tab},
     report::ReportKind,
     url,
@@ -145,6 +146,10 @@ impl<'a> View<'a> {
             commands: commands(context, &peer.name, tab),
             dialog,
         }
+    }
+
+    fn imported_name(&self, service: &ServiceRow) -> String {
+        full_name(&service.namespace, &service.name)
     }
 
     fn health(&self, service: &ServiceRow) -> Badge {
@@ -263,10 +268,8 @@ fn filter(
         Tab::Imported if imported.len() > MAX_PREVIEW_ROWS => {
             let mark = |row: &ServiceRow| imported_health(peer, row);
             imported.retain(|row| {
-                list.matches(
-                    &peer.name,
-                    row.tags.iter().chain([row.name.as_shared()]).map(|text| &**text),
-                )
+                let name: Str = full_name(&row.namespace, &row.name).into();
+                list.matches(&peer.name, row.tags.iter().chain([&name]).map(|text| &**text))
             });
             let marks = imported.iter().map(|row| mark(row));
             let statuses: Vec<_> = marks.map(|mark| (mark.word, mark.tone)).collect();
@@ -274,7 +277,7 @@ fn filter(
             Some(FilterBar::new(context, &path, "Search name or tag", &statuses))
         }
         Tab::Exported if exported.len() > MAX_PREVIEW_ROWS => {
-            exported.retain(|row| list.matches(&peer.name, [&*row.name]));
+            exported.retain(|row| list.matches(&peer.name, [row.full_name().as_str()]));
             Some(FilterBar::search_only(context, &path, "Search name"))
         }
         _ => None,

@@ -1,7 +1,7 @@
 //! The dialogs that generate a token, establish a peering and delete a peering.
 
 use askama::{Template, filters::HtmlSafe};
-use model::PeeringState;
+use model::{PeeringState, tenancy::DEFAULT};
 use syntax::shell::quoted;
 
 use super::{delete::DeleteDialog, form_error::FormError, traffic::pair_figures};
@@ -28,6 +28,7 @@ pub(super) struct AddPeerDialog<'a> {
     name: &'a str,
     /// `true` if a peering token was already generated for this peer.
     is_regeneration: bool,
+    has_tunnels: bool,
     generate: String,
     establish: String,
     commands: Commands,
@@ -57,6 +58,7 @@ impl<'a> AddPeerDialog<'a> {
             is_establish,
             name,
             is_regeneration: context.data.peer(name).is_some_and(|peer| !peer.is_dialer),
+            has_tunnels: &*context.data.page.location.tenancy.partition == DEFAULT,
             generate: href(Dialog::Generate { name: name.clone() }),
             establish: href(Dialog::Establish { name: name.clone() }),
             commands,

@@ -79,7 +79,11 @@ pub(super) fn remaining_steps(
             .map_or_else(|| "".into(), |(export, _)| export.name.clone().into()),
         ..IntentionDraft::default()
     };
-    let authorize_url = context.href("intentions") + &draft.query("?");
+    let form_url = match &first_problem {
+        Some((export, _)) => context.href_in_namespace("", &export.namespace, "intentions"),
+        None => context.href("intentions"),
+    };
+    let authorize_url = form_url + &draft.query("?");
     let authorize = match first_problem {
         _ if shares_nothing => step(
             "Authorize",
@@ -88,14 +92,15 @@ pub(super) fn remaining_steps(
             authorize_url,
         ),
         Some((export, AllowedCallers::OutsideMesh)) => {
-            let text = format!("{} is not in the mesh: intentions do not apply", export.name);
+            let text =
+                format!("{} is not in the mesh: intentions do not apply", export.full_name());
             step("Authorize", UNENFORCED_BADGE, &text, authorize_url)
         }
         Some((_, AllowedCallers::Unknown)) => {
             step("Authorize", UNKNOWN_BADGE, "Needs intention:read", authorize_url)
         }
         Some((export, _)) => {
-            let text = format!("No service in the peer may call {}", export.name);
+            let text = format!("No service in the peer may call {}", export.full_name());
             step("Authorize", INCOMPLETE_BADGE, &text, authorize_url)
         }
         None => None,

@@ -1,6 +1,9 @@
 //! Tests that every page shows and changes only its own partition and namespace.
 
-use model::{Namespace, Partition, Tenancy};
+use model::{
+    Namespace, NodeService, Partition, Scope, Tenancy, catalog::Registration, join::VIEWER_RULES,
+};
+use serde_json::json;
 use state::Command;
 
 use super::{
@@ -125,5 +128,94 @@ fn no_page_shows_or_links_to_the_decoys_in_default() {
                 assert!(!html.contains("\"/ui/fra1/"), "{path}: {html}");
             }
         }
+    }
+}
+
+fn register_api(sample: &mut SampleCluster, scope: Scope, namespace: &str) {
+    let mut service = NodeService::new("api".into(), "api".into());
+    service.namespace = namespace.into();
+    sample.apply(Command::Register(Registration {
+        scope,
+        node: serde_json::from_value(json!({"Node": "n9", "Address": "10.1.4.29"})).unwrap(),
+        skip_node_update: false,
+        service: Some(service),
+        checks: Vec::new(),
+    }));
+}
+
+#[test]
+fn permissions_on_the_partition_count_in_its_namespaces() {
+    let sample = with_team(SampleCluster::new());
+    let permissions = |page: &str, rules: &str| {
+        sample.data_with_rules(&format!("~billing/fra1/{page}"), rules).permissions
+    };
+    for page in ["overview", "services", "nodes", "peers"] {
+        let viewer = permissions(page, VIEWER_RULES);
+        assert!(viewer.missing_reads.is_empty() && !viewer.is_partial, "{page}: {viewer:?}");
+        assert!(!permissions(page, "").missing_reads.is_empty(), "{page}");
+    }
+    assert!(permissions("peers/ams1/export", r#"mesh = "write""#).missing_permission.is_empty());
+}
+
+#[test]
+fn prefix_rule_lists_and_opens_the_namespace() {
+    let sample = with_team(SampleCluster::empty());
+    let rules = r#"namespace_prefix "bill" { service_prefix "" { policy = "read" } }"#;
+    assert!(sample.data_with_rules("~billing/fra1/services", rules).is_found());
+    let html = sample.data_with_rules("fra1/services", rules).html(&shell());
+    assert!(html.contains(r#"<a href="/ui/~billing/fra1/services">billing</a>"#), "{html}");
+}
+
+#[test]
+fn peering_pages_name_and_link_services_with_their_namespaces() {
+    let mut sample = with_team(SampleCluster::new());
+    register_api(&mut sample, Scope::default(), "default");
+    register_api(&mut sample, Scope::default(), "billing");
+    // Unlike an import, a registration needs the namespace to exist here.
+    let namespace = Namespace { name: "shop".into(), ..Namespace::builtin("default") };
+    sample.apply(Command::NamespacePut { namespace, create: true });
+    register_api(&mut sample, Scope::peer("default", "ams1"), "shop");
+    let tenancy = Tenancy { partition: "default".into(), namespace: "shop".into() };
+    sample.apply(Command::NamespaceDelete { tenancy });
+    let namespace = Some("shop".into());
+    sample.apply(Command::TenancyCleanup { partition: "default".into(), namespace });
+    let form = sample.html("fra1/peers/ams1/export");
+    for label in [">api</label>", ">billing/api</label>", ">All services in billing "] {
+        assert!(form.contains(label), "{label}: {form}");
+    }
+    sample.write_config_entry(
+        &json!({"Kind": "exported-services", "Name": "default", "Services": [
+            {"Name": "api", "Namespace": "billing", "Consumers": [{"Peer": "ams1"}]},
+        ]}),
+    );
+    let peer = sample.html("fra1/peers/ams1");
+    for link in [
+        r#""/ui/~billing/fra1/services/api" title="billing/api""#,
+        r#""/ui/~shop/:ams1/fra1/services/api" title="shop/api""#,
+        "/ui/~billing/fra1/intentions?source-peer=ams1",
+    ] {
+        assert!(peer.contains(link), "{link}: {peer}");
+    }
+    let imported = sample.data("~shop/:ams1/fra1/services/api");
+    assert!(imported.is_found());
+    assert!(!imported.html(&shell()).contains("/ui/~shop/fra1/peers"));
+}
+
+#[test]
+fn peering_dialog_says_that_other_partitions_have_no_tunnels() {
+    let sample = with_team(SampleCluster::empty());
+    let has_note = |path: &str| sample.html(path).contains("default partition has tunnels");
+    assert!(has_note("_finance/fra1/peers?add=establish") && !has_note("fra1/peers?add=establish"));
+}
+
+#[test]
+fn intention_whose_name_has_a_slash_cannot_be_deleted_as_another() {
+    for (source, can_delete) in [("web", true), ("billing/web", false)] {
+        let mut sample = SampleCluster::empty();
+        let sources = json!([{"Name": source, "Action": "allow"}]);
+        sample.write_config_entry(
+            &json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}),
+        );
+        assert_eq!(sample.html("fra1/intentions").contains("intentions?delete="), can_delete);
     }
 }

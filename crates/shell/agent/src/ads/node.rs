@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use model::{agent::ScopedId, tenancy::DEFAULT};
+use model::{
+    Tenancy,
+    acl::{RequestTenancy, Subject},
+    agent::ScopedId,
+};
 use prost_types::value::Kind;
 use proxy_config::{CatalogProxy, ProxySource};
 use tonic::Status;
@@ -27,8 +31,12 @@ pub(super) struct ConnectedProxy {
     pub(super) reporting_minor: Option<u32>,
 }
 
-/// Interprets the node. `agent` is this agent's own.
-pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<ConnectedProxy, Status> {
+/// Interprets the node. `agent` is this agent's own, and `resolve` completes the proxy's tenancy.
+pub(super) fn identify(
+    node: Option<Node>,
+    agent: &model::Node,
+    resolve: impl FnOnce(&RequestTenancy<'_>) -> Tenancy,
+) -> Result<ConnectedProxy, Status> {
     let node = node.filter(|node| !node.id.is_empty()).ok_or_else(|| {
         Status::invalid_argument("the first request has no node ID; set node.id to the proxy's ID")
     })?;
@@ -36,9 +44,20 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
         Kind::StringValue(text) if !text.is_empty() => Some(text.as_str()),
         _ => None,
     };
-    let namespace = metadata("namespace").unwrap_or(DEFAULT);
-    let node_name = metadata("node_name").unwrap_or(&agent.node);
-    let partition = metadata("partition").unwrap_or(&agent.partition);
+    // Without a node name the proxy is this agent's, whatever its partition: Consul's bootstrap
+    // says `default` if none was named.
+    let (node_name, partition): (&str, Option<&str>) = match metadata("node_name") {
+        Some(name) => (name, metadata("partition")),
+        None => (agent.node.as_str(), Some(&*agent.partition)),
+    };
+    let tenancy = resolve(&RequestTenancy {
+        subject: Subject::SERVICES,
+        partition,
+        namespace: metadata("namespace"),
+        agent_partition: &agent.partition,
+    });
+    let partition = &*tenancy.partition;
+    let namespace = &*tenancy.namespace;
     let names = [&*node.id, &node.user_agent_name, namespace, node_name, partition];
     if names.iter().any(|name| name.len() > MAX_NAME_BYTES || name.contains(char::is_control)) {
         return Err(Status::invalid_argument(format!(
@@ -61,9 +80,7 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
         reporting_minor = (major == 1 && can_report).then_some(minor);
         software = format!("{software} {major}.{minor}.{}", version.patch);
     }
-    // Consul's bootstrap says `default` if no partition was named.
-    let is_local = agent.node.matches_ascii(node_name)
-        && (partition == &*agent.partition || metadata("node_name").is_none());
+    let is_local = agent.node.matches_ascii(node_name) && partition == &*agent.partition;
     let source = if is_local {
         ProxySource::Local(id.clone())
     } else {
@@ -71,7 +88,6 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     };
     let seconds = metadata(DRAIN_TIME_KEY).and_then(|text| text.parse().ok());
     let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());
-    let partition = if is_local { &*agent.partition } else { partition };
     let digest = ProxyDigest::new(partition, node_name, &id);
     Ok(ConnectedProxy { id, digest, source, software, release, drain_time, reporting_minor })
 }
@@ -95,7 +111,19 @@ mod tests {
             extensions: Some(NodeExtensions::ALL),
             ..Node::default()
         };
-        identify(Some(node), &serde_json::from_value(agent).unwrap())
+        identify(Some(node), &serde_json::from_value(agent).unwrap(), |it| it.fallback())
+    }
+
+    #[test]
+    fn token_supplies_the_namespace_but_not_the_partition_of_a_local_proxy() {
+        let agent = serde_json::json!({"Node": "here", "Address": "::1", "Partition": "finance"});
+        let node = Node { id: "p".into(), ..Node::default() };
+        let proxy = identify(Some(node), &serde_json::from_value(agent).unwrap(), |request| {
+            assert_eq!((request.partition, request.namespace), (Some("finance"), None));
+            Tenancy { namespace: "billing".into(), ..request.fallback() }
+        });
+        let expected = ScopedId::new("billing", "p");
+        assert!(matches!(proxy.unwrap().source, ProxySource::Local(id) if id == expected));
     }
 
     #[test]

@@ -93,7 +93,10 @@ async fn ask_peer(
         peer: subject.peer.clone(),
         inquiry: Inquiry::about(subject, false),
     };
-    agent.cluster().operate(caller, request).await
+    // The leader may be another server, and the reply concerns only this partition.
+    let is_own = matches!(caller, Caller::PartitionReader(own) if *own == request.partition);
+    let caller = if is_own { Caller::Agent } else { caller.clone() };
+    agent.cluster().operate(&caller, request).await
 }
 
 fn describe_failure(error: &RpcError, subject: &Subject) -> Finding {

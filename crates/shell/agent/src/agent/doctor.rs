@@ -118,7 +118,7 @@ impl DoctorState {
 ///
 /// # Errors
 /// [`RpcError::TokenNotFound`], or [`RpcError::PermissionDenied`] unless the token has
-/// `operator:read` or belongs to a joined host.
+/// `operator:read` or belongs to a joined host or a team.
 pub fn diagnose_cluster<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
@@ -217,7 +217,7 @@ async fn attempt(
         let mut report = own_report(agent, reader, TokenLookup::Current).await;
         // The administrator of a client agent can read all of this on its host.
         if agent.server().is_some() || !agent.is_host_administrator(caller) {
-            viewer.reduce(&name, &mut report);
+            viewer.reduce(&agent.local().node().partition, &name, &mut report);
         }
         let sent_ms = report.clock_ms;
         let received_ms = report.clock_ms;
@@ -229,10 +229,10 @@ async fn attempt(
         }
     };
     let servers = Box::pin(remote::ask_servers(agent, caller));
-    let pool = Box::pin(pool::facts(agent, reader, &identity, allow_cached));
+    let pool = Box::pin(pool::facts(agent, &viewer, &identity, allow_cached));
     let clients = remote::survey_clients(agent, &viewer, allow_cached);
     let running = remote::running_servers(agent);
-    let removals = Box::pin(pool::excluded_hosts(agent, reader));
+    let removals = Box::pin(pool::excluded_hosts(agent, &viewer));
     let mesh = Box::pin(async {
         let survey = covers_calls.then(|| remote::survey_mesh(agent, &viewer))?;
         Some(match survey_age {
@@ -242,13 +242,14 @@ async fn attempt(
     });
     let (own, mut probes, mut pool, clients, running, removals, mesh) =
         tokio::join!(own, servers, pool, clients, running, removals, mesh);
-    if viewer.host.is_some() {
+    if viewer.team.is_some() {
         // These name intentions, and the agents that would not enforce them.
         pool.dependent_rules = cluster::pool::DependentRules::default();
     }
     probes.push(own);
     let empty_servers = remote::empty_servers(agent, &probes).await;
-    if !agent.dials_for(caller) {
+    pool::hide_members(agent, &viewer, &mut pool, &mut probes);
+    if !viewer.is_host() || !agent.dials_for(caller) {
         for probe in &mut probes {
             viewer.hide_error(&mut probe.outcome);
         }
@@ -260,7 +261,8 @@ async fn attempt(
         ClusterFacts { agent: name, probes, pool, running, empty_servers, has_agent_ca, clients };
     let members = agent.pool().members();
     let members: Vec<_> = members.values().map(|member| &**member).collect();
-    let report = cluster::removed::diagnose(facts, &removals, &members);
+    let mut report = cluster::removed::diagnose(facts, &removals, &members);
+    report.scope = viewer.scope();
     Ok((with_mesh(report, mesh), is_electing))
 }
 

@@ -87,9 +87,12 @@ impl Agent {
             self.cluster().reload_limits(super::options::rpc_limits(&next));
             self.shared.config.send_replace(Arc::new(next));
             let local = self.local().clone();
+            let cluster = self.cluster().clone();
             // Register in a separate task, so that the registration completes even if the client
             // that requested the reload disconnects.
             let registering = self.shared.tasks.spawn(async move {
+                // The registry's background task reports a failure.
+                drop(local.drop_deleted(|it| cluster.tenancy_version(it)).await);
                 for problem in local.register_file_definitions(services, checks).await {
                     failures::raise!(error, Failure::Definition, problem, "{problem}");
                 }

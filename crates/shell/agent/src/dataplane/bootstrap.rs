@@ -1,7 +1,7 @@
 //! `GetEnvoyBootstrapParams`, from which `consul-dataplane` writes Envoy's bootstrap file.
 
 use model::{
-    Caller, Node, NodeName, NodeService, Scope, ServiceKind, Tenancy,
+    Caller, Node, NodeName, NodeService, Scope, ServiceKind, Tenancy, acl::MissingPermission,
     mesh::central_config::merge_central_config,
 };
 use server::{ReadOptions, Server};
@@ -19,7 +19,8 @@ pub(super) async fn parameters(
     caller: &Caller,
     request: GetEnvoyBootstrapParamsRequest,
 ) -> Result<GetEnvoyBootstrapParamsResponse, Status> {
-    let tenancy = tenancy::parse(server, &request.partition, &request.namespace)?;
+    let known = admission.identify(caller).await.ok();
+    let tenancy = tenancy::parse(server, known.as_deref(), &request.partition, &request.namespace)?;
     let GetEnvoyBootstrapParamsRequest { node_id, node_name, service_id, proxy_id, .. } = &request;
     let wanted_node = if node_id.is_empty() { node_name.as_str() } else { node_id.as_str() };
     let wanted_id = if service_id.is_empty() { proxy_id.as_str() } else { service_id.as_str() };
@@ -35,6 +36,7 @@ pub(super) async fn parameters(
     // the agent, because the query would otherwise require `node:read` of the caller.
     let read = admission.cluster.query(&Caller::Agent, &query, ReadOptions::default()).await;
     let rows = read.map_err(to_status)?.result.into_value();
+    // Identify the caller again, because the read may have waited for a revocation.
     let identity = admission.identify(caller).await?;
     // Require an exact match, because the query also accepts a prefix of a node ID.
     let rows = rows.filter(|(node, _)| {
@@ -63,10 +65,11 @@ pub(super) async fn parameters(
                 "node not found"
             }))
         }
-        _ => Err(Status::permission_denied(
-            "Permission denied: the token lacks permission 'service:read' on the proxy, or the \
-             proxy is not registered",
-        )),
+        _ => Err(Status::permission_denied(format!(
+            "{}: the token lacks permission 'service:read' on the proxy, or the proxy is not \
+             registered",
+            MissingPermission::Concealed(tenancy).message(identity.accessor()),
+        ))),
     }
 }
 

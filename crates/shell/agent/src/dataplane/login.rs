@@ -11,7 +11,7 @@ use crate::net::grpc::admission::{identify, to_status};
 
 pub async fn log_in(server: &Server, request: LoginRequest) -> Result<LoginResponse, Status> {
     check_target(server, &request.datacenter)?;
-    let tenancy = tenancy::parse(server, &request.partition, &request.namespace)?;
+    let tenancy = tenancy::parse(server, None, &request.partition, &request.namespace)?;
     let name = Str::from(request.auth_method);
     let method = AuthMethodGet { tenancy: tenancy.clone(), name: name.clone() };
     let credential = LoginCredential::Bearer {

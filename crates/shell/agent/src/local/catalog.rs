@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, future::Future, sync::Arc};
 
-use model::{Node, Str, mesh::central_config::CachedEntries};
+use model::{
+    Node, Str, Tenancy, mesh::central_config::CachedEntries, tenancy_version::TenancyVersion,
+};
 use state::{ApplyError, Command};
 
 use super::{Author, CatalogRows};
@@ -28,6 +30,12 @@ pub trait Catalog: Send + Sync + 'static {
     /// Returns `true` if the agent's partition exists and accepts registrations. Has the same
     /// consistency as [`Self::node_rows`].
     fn has_partition(&self) -> bool;
+
+    /// Observes a namespace without waiting. The result may be stale, and is `None` if unknown.
+    fn tenancy_version(&self, tenancy: &Tenancy) -> Option<TenancyVersion>;
+
+    /// Makes [`Self::tenancy_version`] current, if a server responds soon.
+    fn refresh_tenancies(&self) -> impl Future<Output = ()> + Send;
 
     /// Returns `true` if ACLs can hide rows or deny commands.
     fn has_acls(&self) -> bool;

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Catalog, Local, LocalError, central::watch_central_config, registry_files::Change,
+    Catalog, Local, LocalError, central::watch_central_config, deletion, registry_files::Change,
     shared::Disk, sync::keep_in_sync,
 };
 
@@ -25,6 +25,7 @@ impl Local {
             () = stop.cancelled() => {}
             () = keep_in_sync(self, &*catalog) => {}
             () = watch_central_config(self, &*catalog) => {}
+            () = deletion::watch(self, &*catalog) => {}
             () = self.run_timers() => {}
             () = self.keep_restart_state_saved() => {}
         }

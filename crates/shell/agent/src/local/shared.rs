@@ -21,6 +21,7 @@ use super::{
     registry_files::RegistryFiles,
     stored::{StoredCheck, StoredState},
     sync_control::SyncControl,
+    tenancies::{self, Tenancies},
 };
 
 /// Handle to the local registry of this node's services and checks. Cheap to clone; clones share
@@ -40,6 +41,8 @@ pub(super) struct Shared {
     pub(super) node: Arc<Node>,
     /// The in-memory registry. The lock is held only briefly, never across I/O or an `await`.
     state: Mutex<Registry>,
+    /// Changed only under the lock on the files.
+    pub(super) tenancies: Mutex<Tenancies>,
     pub(super) runners: Runners,
     /// Notified when the next deadline may have become earlier.
     pub(super) deadlines_moved: Notify,
@@ -70,7 +73,10 @@ impl Shared {
     pub(super) fn new(settings: Settings) -> Self {
         let mut state = Registry::new(settings.node.node.clone());
         state.discards_output = settings.checks.discards_output;
+        let load = |data_dir| tenancies::load(data_dir, &settings.node.partition);
+        let tenancies = settings.data_dir.as_deref().map(load).unwrap_or_default();
         Self {
+            tenancies: Mutex::new(tenancies),
             node: Arc::new(settings.node.clone()),
             sync: SyncControl::new(state.version()),
             registration_version: watch::Sender::new(state.registration_version()),

@@ -22,7 +22,7 @@ use super::{
     blocked::{Blocked, Fallback},
     central::with_central_config,
     changes::Changes,
-    consul_statuses,
+    consul_statuses, deletion,
     diff::{diff, node_command},
     partial::{needs_central_config, take_commands, writes_only_service_checks},
     registry::Registry,
@@ -310,6 +310,8 @@ async fn sync_by_comparison(
     };
     let (version, desired) = with_central_config(local, catalog, take_desired).await?;
     let mut rows = catalog.node_rows(&node.node).await?;
+    // The read has shown that a server responds. `with_authors` omits the rows that this drops.
+    deletion::catch_up(local, catalog).await;
     if catalog.has_acls() {
         progress.written.complete(&mut rows, &desired, is_full);
     }

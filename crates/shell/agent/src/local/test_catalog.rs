@@ -11,7 +11,7 @@ use std::{
 
 use model::{
     CheckStatus, Node, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
-    tenancy::default_name,
+    tenancy::default_name, tenancy_version::TenancyVersion,
 };
 use serde_json::json;
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
@@ -197,6 +197,12 @@ impl Catalog for TestCatalog {
     fn has_partition(&self) -> bool {
         self.store.lock().unwrap().0.require_partition(&self.partition).is_ok()
     }
+
+    fn tenancy_version(&self, tenancy: &Tenancy) -> Option<TenancyVersion> {
+        Some(query::tenancy_version(&self.store.lock().unwrap().0, tenancy, "test".into()))
+    }
+
+    async fn refresh_tenancies(&self) {}
 
     fn has_acls(&self) -> bool {
         self.valid_token.is_some()

@@ -4,12 +4,25 @@ use std::net::SocketAddr;
 
 use model::Secret;
 use model::join::TokenPurpose;
+use model::tenancy::DEFAULT;
 
 use super::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::host::record::Record;
 use crate::host::{Host, SavedTokens};
 use crate::report::Failure;
+
+/// Returns `true` if `saved`, as `[NAMESPACE/]SERVICE`, matches all that the user has named.
+fn is_selected(saved: &str, name: Option<&str>, namespace: Option<&str>) -> bool {
+    let (saved_namespace, service) = saved.split_once('/').unwrap_or((DEFAULT, saved));
+    let Some(name) = name else {
+        return namespace.is_none_or(|it| it == "*" || it == saved_namespace);
+    };
+    let mut parts = name.rsplit('/');
+    !name.starts_with("peer:")
+        && parts.next() == Some(service)
+        && parts.next().or(namespace).unwrap_or(DEFAULT) == saved_namespace
+}
 
 impl ClientFlags {
     /// Returns these flags with the agent token of `host`. Returns `None` unless `cluster init` or
@@ -32,11 +45,25 @@ impl ClientFlags {
     pub(crate) fn as_host(&self, environment: &Environment) -> Option<Self> {
         let hosts = [false, true].map(|foreground| Host::detect(environment, foreground));
         let as_agent = |host: &Host| self.as_agent(host, environment).ok()?;
-        hosts.iter().flatten().find_map(as_agent).or_else(|| {
-            let saved = SavedTokens::locate(environment).ok()?;
-            let token = saved.any_service(self.socket_address(environment)?, environment)?;
-            Some(self.with_token(&token))
-        })
+        let agent = hosts.iter().flatten().find_map(as_agent);
+        agent.or_else(|| self.with_saved_service(environment, &|_| true))
+    }
+
+    /// Returns these flags with the saved token of the service `name`, or else of any service in
+    /// the namespace that the flags select. A partition in `name` is left to the agent to check.
+    pub(crate) fn as_service(&self, environment: &Environment, name: Option<&str>) -> Option<Self> {
+        let selected = super::flag_or_env(&self.namespace, environment, "CONSUL_NAMESPACE");
+        self.with_saved_service(environment, &|saved| is_selected(saved, name, selected.as_deref()))
+    }
+
+    fn with_saved_service(
+        &self,
+        environment: &Environment,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Option<Self> {
+        let saved = SavedTokens::locate(environment).ok()?;
+        let token = saved.any_service(self.socket_address(environment)?, environment, is_wanted)?;
+        Some(self.with_token(&token))
     }
 
     /// Returns `true` if a flag or a variable gives a token, even an empty one.
@@ -56,5 +83,20 @@ impl ClientFlags {
 
     fn with_token(&self, token: &Secret<String>) -> Self {
         Self { token: Some(token.expose().clone()), token_file: None, ..self.clone() }
+    }
+}
+
+#[test]
+fn saved_token_of_a_namesake_in_another_namespace_is_not_selected() {
+    for (name, namespace, expected) in [
+        (Some("web"), None, [true, false]),
+        (Some("web"), Some("billing"), [false, true]),
+        (Some("finance/billing/web"), Some(DEFAULT), [false, true]),
+        (Some("peer:east/billing/web"), None, [false, false]),
+        (None, Some("billing"), [false, true]),
+        (None, None, [true, true]),
+    ] {
+        let found = ["web", "billing/web"].map(|saved| is_selected(saved, name, namespace));
+        assert_eq!(found, expected, "{name:?} in {namespace:?}");
     }
 }

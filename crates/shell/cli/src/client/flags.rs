@@ -91,7 +91,7 @@ const TLS_SERVER_NAME_HELP: &str = "Server name to verify in the agent's certifi
 const DATACENTER_HELP: &str = "Datacenter to send the request to. Default: the agent's datacenter.";
 const STALE_HELP: &str = "Allow any server, not only the leader, to serve read requests. This is \
     faster, but the results may be stale. Has no effect on writes.";
-const NAMESPACE_HELP: &str = "Namespace to operate in. Default: the `default` namespace. \
-    Environment: CONSUL_NAMESPACE.";
-const PARTITION_HELP: &str = "Admin partition to operate in. Default: the agent's partition. \
-    Environment: CONSUL_PARTITION.";
+const NAMESPACE_HELP: &str = "Namespace to operate in. Default: `default`, or the token's \
+    namespace if the token has no access there. Environment: CONSUL_NAMESPACE.";
+const PARTITION_HELP: &str = "Admin partition to operate in. Default: the agent's partition, or \
+    the token's if the token has no access there. Environment: CONSUL_PARTITION.";

@@ -8,6 +8,7 @@ mod fields;
 mod grants;
 mod json;
 mod lookup;
+mod partition_bootstrap;
 mod policy;
 mod read;
 mod role;
@@ -26,6 +27,7 @@ pub(crate) use bootstrap::Bootstrap;
 pub(crate) use delete::{
     AuthMethodDelete, BindingRuleDelete, PolicyDelete, RoleDelete, TokenDelete,
 };
+pub(crate) use partition_bootstrap::PartitionBootstrap;
 pub(crate) use policy::{PolicyCreate, PolicyUpdate};
 pub(crate) use read::{
     AuthMethodList, AuthMethodRead, BindingRuleList, BindingRuleRead, PolicyList, PolicyRead,

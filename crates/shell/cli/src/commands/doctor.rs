@@ -43,7 +43,8 @@ impl Subcommand for Doctor {
              agent, also without a leader. It groups the problems by their cause, and prints the \
              worst first, each with its remedy.",
             "$ consul doctor",
-            "A host of `consul cluster init` or `join` needs no token. Any other token needs \
+            "A host of `consul cluster init` or `join` needs no token. A token of a partition or \
+             namespace that may write all services there diagnoses that part. Any other needs \
              operator:read, and for a complete diagnosis agent:read, node:read, service:write, \
              peering:read, mesh:read, keyring:read and acl:read.",
             "The exit code is 0 if there are no findings or only warnings, 1 if something is \
@@ -73,15 +74,10 @@ impl Subcommand for Doctor {
             }
         };
         let could_not_run = |failure: Failure| failure.exit(EXIT_COULD_NOT_RUN);
-        let mut client = call.client(&self.http).map_err(could_not_run)?;
+        let client = call.client(&self.http).map_err(could_not_run)?;
         // A saved token of a service does not count, because the host's next rotation deletes it.
         let needs_sudo = !client.has_token() && has_packaged_units() && !geteuid().is_root();
-        if !self.http.gives_token(call.environment)
-            && !client.has_token()
-            && let Some(flags) = self.http.as_host(call.environment)
-        {
-            client = call.client(&flags).map_err(could_not_run)?;
-        }
+        let client = call.client_or(&self.http, ClientFlags::as_host).map_err(could_not_run)?;
         let failed = |error: ClientError| {
             let cause = match error {
                 ClientError::Status { code: 404, .. } => {
@@ -137,7 +133,9 @@ fn format_report(report: &ClusterReport, shows_all: bool) -> String {
     let status = report.status;
     let agent = terminal::escape_line(&report.agent);
     let tolerance = tolerance.unwrap_or_default();
-    blocks.push(format!("{status}: {outcome}, as seen from {agent}.{tolerance}"));
+    let scope = report.scope.as_deref().map(terminal::escape_line);
+    let scope = scope.map(|it| format!(" Checked only the servers and {it}.")).unwrap_or_default();
+    blocks.push(format!("{status}: {outcome}, as seen from {agent}.{tolerance}{scope}"));
     let rest = blocks.join("\n\n");
     if report.findings.is_empty() {
         return rest;

@@ -111,7 +111,7 @@ impl Subcommand for ForceLeave {
         let request = client.put(&format!("/v1/agent/force-leave/{node}"));
         let request = request.query_if_set("prune", flag_value(self.prune));
         let request = request.query_if_set("wan", flag_value(self.wan));
-        request.send_ok().await.context("Error force leaving")?;
-        Ok(Report::silent())
+        let response = request.send_ok().await.context("Error force leaving")?;
+        Ok(Report::silent().warnings(response.warnings()))
     }
 }

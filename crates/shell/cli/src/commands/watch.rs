@@ -66,7 +66,7 @@ impl Subcommand for Watch {
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, FlagGroups::SERVER);
+        self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.kind,
             "type",

@@ -209,14 +209,16 @@ impl SavedTokens {
         names
     }
 
-    /// Returns the token of any service, if this host's agent listens at `address`.
+    /// Returns the token of a wanted service, if this host's agent listens at `address`.
     pub(crate) fn any_service(
         &self,
         address: SocketAddr,
         environment: &Environment,
+        is_wanted: &dyn Fn(&str) -> bool,
     ) -> Option<Secret<String>> {
         let is_agent = |uid| LocalAgent { address, uid, expires: None }.is_at(address);
-        let token = self.services().iter().find_map(|service| self.service(service).ok()?);
+        let mut wanted = self.services().into_iter().filter(|service| is_wanted(service));
+        let token = wanted.find_map(|service| self.service(&service).ok()?);
         token.filter(|_| agent_users(environment).into_iter().any(is_agent))
     }
 

@@ -38,6 +38,7 @@ const DATA_FILES: &[&str] = &[
     "raft",
     "raft-voters.json",
     "registered-tags.json",
+    "registered-tenancies.json",
     model::agent_ca::REMOVED_FILE,
     "serf",
     "server_metadata.json",

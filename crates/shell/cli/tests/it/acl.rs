@@ -215,3 +215,18 @@ fn accepts_builtin_policy_name_as_id() {
     let link = |last: u8| json!({"ID": format!("00000000-0000-0000-0000-00000000000{last}")});
     assert_eq!(server.requests()[0].json()["Policies"], json!([link(1), link(2)]));
 }
+
+#[test]
+fn auth_method_create_sends_and_prints_a_namespace_rule() {
+    let rules = json!([{"Selector": "value.a==b", "BindNamespace": "team"}]);
+    let method = json!({"Name": "m", "Type": "jwt", "NamespaceRules": rules, "Config": {}});
+    let server = MockServer::start(vec![MockResponse::put("/v1/acl/auth-method", method)]);
+    let line = "acl auth-method create -name m -type jwt -namespace-rule-selector value.a==b";
+    let mut args: Vec<_> = line.split(' ').collect();
+    let error = "'-namespace-rule-selector' requires '-namespace-rule-bind-namespace'\n";
+    assert_eq!(CliRunner::against(&server).consul(&args), failure(1, error));
+    args.push("-namespace-rule-bind-namespace=team");
+    let outcome = CliRunner::against(&server).consul(&args);
+    assert!(outcome.stdout.contains("   BindNamespace: team\n"), "{outcome:?}");
+    assert_eq!(server.requests()[0].json()["NamespaceRules"], rules);
+}

@@ -28,7 +28,8 @@ fn creates_intention() {
         (&["create", "-allow", "-deny", "a", "b"], "Only one of -allow or -deny may be specified."),
         (
             &["create", "a/b/c/d", "x"],
-            "Error: Invalid intention source: input can contain at most two '/'",
+            "Error: Invalid intention source: \"a/b/c/d\" is not a service name; write \
+             [peer:PEER/][NAMESPACE/]SERVICE or PARTITION/NAMESPACE/SERVICE",
         ),
     ] {
         assert_eq!(run_intention(&run, line), failure(1, &format!("{text}\n")));

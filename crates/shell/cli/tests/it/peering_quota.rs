@@ -10,17 +10,18 @@ const PATH: &str = "/v1/operator/import-quota";
 /// Runs the command, and returns its outcome and the configuration that it sent, if any.
 fn set(flags: &str, cas_matches: bool) -> (Outcome, Option<Value>) {
     let stored = json!({
-        "Overrides": [{"Partition": "default", "Peer": "east", "Limits": {"MaxBytes": 9}}],
+        "Overrides": [{"Partition": "team", "Peer": "east", "Limits": {"MaxBytes": 9}}],
         "ModifyIndex": 7, "TotalUsage": {}, "UnmatchedOverrides": [],
     });
     let server = MockServer::start(vec![
+        MockResponse::get("/v1/namespace/default", json!({"Partition": "team"})),
         MockResponse::get(PATH, stored),
         MockResponse::put(PATH, cas_matches),
     ]);
     let line = format!("peering quota set {flags}");
     let outcome = CliRunner::against(&server).consul(&line.split(' ').collect::<Vec<_>>());
     let requests = server.requests();
-    let put = requests.iter().find(|it| it.line == format!("PUT {PATH}?cas=7"));
+    let put = requests.iter().find(|it| it.line.starts_with(&format!("PUT {PATH}?cas=7")));
     (outcome, put.map(|it| serde_json::from_slice(&it.body).unwrap()))
 }
 
@@ -28,8 +29,11 @@ fn set(flags: &str, cas_matches: bool) -> (Outcome, Option<Value>) {
 fn changes_only_the_given_limits() {
     let sent = |flags| set(flags, true).1.unwrap();
     let limits = json!({"MaxInstances": 0, "MaxBytes": 9, "MaxBytesPerSecond": null});
-    assert_eq!(sent("-name east -max-instances 0")["Overrides"][0]["Limits"], limits);
-    assert_eq!(sent("-name east -max-bytes unset")["Overrides"], json!([]));
+    assert_eq!(
+        sent("-partition team -name east -max-instances 0")["Overrides"][0]["Limits"],
+        limits
+    );
+    assert_eq!(sent("-partition team -name east -max-bytes unset")["Overrides"], json!([]));
     assert_eq!(sent("-total -max-bytes 2KiB")["Total"]["MaxBytes"], 2048);
 }
 
@@ -53,4 +57,13 @@ fn invalid_flags_write_nothing() {
         assert!(outcome.stderr.contains(cause), "{flags}: {}", outcome.stderr);
         assert_eq!((outcome.exit, sent), (1, None), "{flags}");
     }
+}
+
+#[test]
+fn name_refers_to_the_default_partition_on_every_agent() {
+    let (outcome, sent) = set("-name east -max-bytes 1", true);
+    let sent = sent.unwrap();
+    assert_eq!(sent["Overrides"][0]["Limits"]["MaxBytes"], 9);
+    assert_eq!(sent["Overrides"][1]["Limits"]["MaxBytes"], 1);
+    assert!(outcome.stderr.contains("add -partition team"), "{outcome:?}");
 }

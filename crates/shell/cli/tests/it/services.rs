@@ -186,7 +186,7 @@ fn unexport_removes_consumers_unless_another_export_covers_them() {
         ("a,member", 1, "to sameness group \"g\" would still apply"),
     ] {
         let server = MockServer::start(vec![
-            MockResponse::get("/v1/config/exported-services/default", entry.clone()),
+            MockResponse::get("/v1/config/exported-services", json!([entry])),
             MockResponse::get("/v1/config/sameness-group/g", group.clone()),
             MockResponse::put("/v1/config", true),
         ]);
@@ -199,6 +199,35 @@ fn unexport_removes_consumers_unless_another_export_covers_them() {
         assert_eq!(written, Vec::from_iter((peer == "a").then(|| json!(services))), "{peer}");
         assert_eq!(server.request_lines().contains(&"PUT /v1/config?cas=9".into()), peer == "a");
     }
+}
+
+#[test]
+fn unexport_of_a_full_name_does_not_report_success() {
+    let services = json!([{"Name": "web", "Namespace": "shop", "Consumers": [{"Peer": "a"}]}]);
+    let entries = json!([{"Kind": "exported-services", "Name": "default", "Services": services}]);
+    for (name, exit) in [("shop/web", 1), ("other/web", 0)] {
+        let server = MockServer::start(vec![MockResponse::get(
+            "/v1/config/exported-services",
+            entries.clone(),
+        )]);
+        let line = ["services", "unexport", "-consumer-peers=a", "-name", name];
+        let outcome = CliRunner::against(&server).consul(&line);
+        assert_eq!((outcome.exit, outcome.stderr.contains("-namespace")), (exit, exit == 1));
+    }
+}
+
+#[test]
+fn export_uses_the_partition_that_the_agent_chooses() {
+    let entry = json!({"Kind": "exported-services", "Name": "team", "ModifyIndex": 4});
+    let server = MockServer::start(vec![
+        MockResponse::new("GET", "/v1/config/exported-services/default", 404, ""),
+        MockResponse::new("PUT", "/v1/config", 500, "exported-services Name must be \"team\""),
+        MockResponse::get("/v1/config/exported-services/team", entry),
+        MockResponse::put("/v1/config", true),
+    ]);
+    let line = ["services", "export", "-name=db", "-consumer-peers=a"];
+    assert_eq!(CliRunner::against(&server).consul(&line).exit, 0);
+    assert_eq!(server.request_lines()[3], "PUT /v1/config?cas=4");
 }
 
 #[test]

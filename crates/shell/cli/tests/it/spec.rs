@@ -16,7 +16,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "acl auth-method create",
         "CSM",
-        "meta type name display-name description max-token-ttl token-locality token-name-format kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt config format",
+        "meta type name display-name description max-token-ttl token-locality token-name-format namespace-rule-bind-namespace namespace-rule-selector kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt config format",
     ),
     ("acl auth-method delete", "CSM", "name"),
     ("acl auth-method list", "CSM", "meta format"),
@@ -24,7 +24,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "acl auth-method update",
         "CSM",
-        "meta name display-name description max-token-ttl token-locality token-name-format config kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt no-merge format",
+        "meta name display-name description max-token-ttl token-locality token-name-format namespace-rule-bind-namespace namespace-rule-selector config kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt no-merge format",
     ),
     (
         "acl binding-rule create",
@@ -191,6 +191,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("operator raft remove-peer", "CS", "address id"),
     ("operator raft transfer-leader", "CS", "id"),
     ("operator usage instances", "CS", "billable connect all-datacenters"),
+    ("partition bootstrap", "CS", "format"),
     ("partition create", "CS", "name description format show-meta"),
     ("partition delete", "CS", ""),
     ("partition list", "CS", "format show-meta"),
@@ -269,7 +270,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("troubleshoot upstreams", "CSM", "envoy-admin-endpoint proxy-id sidecar-for"),
     ("validate", "", "config-format quiet"),
     ("version", "", "format"),
-    ("watch", "CS", "type key prefix service tag passingonly shell state name filter"),
+    ("watch", "CSM", "type key prefix service tag passingonly shell state name filter"),
 ];
 
 /// Commands exempt from the flag check. Command groups have no flags, and the flags of `agent` are

@@ -31,7 +31,9 @@ async fn set(call: &Call, object: AclObject) -> Result<Reply, Error> {
     Ok(Reply::value(match call.operate(SetAclObject(object)).await? {
         AclObject::Policy(policy) => encode::policy(&policy),
         AclObject::Role(role) => encode::role(&role),
-        AclObject::AuthMethod(method) => encode::auth_method(&method),
+        AclObject::AuthMethod(method) | AclObject::NamespacingMethod(method) => {
+            encode::auth_method(&method)
+        }
         AclObject::BindingRule(rule) => encode::binding_rule(&rule),
     }))
 }
@@ -106,7 +108,7 @@ pub(super) async fn list_auth_methods(call: &Call) -> Result<Reply, Error> {
 
 pub(super) async fn set_auth_method(call: &Call) -> Result<Reply, Error> {
     let object = decode_object(call, "AuthMethod", readers::read_auth_method)?;
-    set(call, AclObject::AuthMethod(Arc::new(object))).await
+    set(call, AclObject::from_auth_method(object)).await
 }
 
 pub(super) async fn delete_auth_method(call: &Call) -> Result<Reply, Error> {

@@ -2,15 +2,29 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use model::tenancy::DEFAULT;
+use tokio::time::{Instant, timeout};
 
-use crate::call::Call;
+use crate::{call::Call, error::HttpError};
 
 /// Maximum time a request waits for its change to reach the catalog. The request succeeds even
 /// after a timeout, because the agent has already persisted the change.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Call {
+    /// Applies every acknowledged deletion of a tenancy. One that the agent learned of after the
+    /// registration would drop it, even if the name had been created again by then.
+    pub(crate) async fn prepare_registration(&self, namespace: &str) -> Result<(), HttpError> {
+        let (local, cluster) = (self.api.agent().local(), self.cluster());
+        if namespace == DEFAULT && &*local.node().partition == DEFAULT {
+            return Ok(());
+        }
+        if cluster.known_status().leader.is_some() {
+            drop(timeout(SYNC_TIMEOUT, cluster.refresh_tenancies()).await);
+        }
+        Ok(local.drop_deleted(|it| cluster.tenancy_version(it)).await?)
+    }
+
     /// Waits until local changes are in the catalog, so that a client can read its own
     /// registration. Does not wait while there is no leader or syncing fails; the agent then syncs
     /// in the background.

@@ -1,15 +1,23 @@
-//! Resolves the part of the store that a request addresses. The partition defaults to the agent's,
-//! and the namespace to `default`.
+//! Resolves the part of the store that a request addresses. [`RequestTenancy`] defines the meaning
+//! of an omitted partition or namespace.
+
+use std::borrow::Cow;
 
 use agent::Agent;
 use model::{
-    Scope, Str, Tenancy,
-    tenancy::{ALL_NAMESPACES, ALL_PARTITIONS, default_name},
+    Caller, Scope, Str, Tenancy,
+    acl::{Access, MissingPermission, Names, Permission, RequestTenancy, Resource, Subject},
+    tenancy::{ALL_NAMESPACES, ALL_PARTITIONS, DEFAULT, default_name},
 };
+use server::{Identity, RpcError};
 
 use crate::{
     error::HttpError,
-    request::tenancy::{BodyTenancy, NameSource, RequestedTenancy, SourcedName},
+    request::{
+        assumed_tenancy::AssumedTenancy,
+        subject,
+        tenancy::{BodyTenancy, NameSource, RequestedTenancy, SourcedName},
+    },
 };
 
 /// Specifies whether a request may use the namespace wildcard.
@@ -31,6 +39,12 @@ pub(crate) struct ScopeResolver<'a> {
     pub(crate) peer: &'a str,
     /// True for `GET`. Only reads can address a peer's namespaces.
     pub(crate) is_read: bool,
+    pub(crate) endpoint_path: &'static str,
+    pub(crate) caller: &'a Caller,
+    /// The caller's identity and the request's subject, if the token may supply omitted names.
+    pub(crate) token: Option<(&'a Identity, Subject)>,
+    /// Set if that identity is unresolved.
+    pub(crate) assumed: Option<&'a AssumedTenancy>,
 }
 
 impl ScopeResolver<'_> {
@@ -38,10 +52,80 @@ impl ScopeResolver<'_> {
         self.agent.config().node.partition.as_str().into()
     }
 
+    /// Replaces the endpoint's subject. Most tokens supply no tenancy, and skip the closure.
+    pub(crate) fn about(self, subject: impl FnOnce() -> Subject) -> Self {
+        Self { token: self.token.map(|(identity, _)| (identity, subject())), ..self }
+    }
+
+    /// Takes into account the partition and namespace of one of a request's two services. Access to
+    /// one service can authorize the request, and the other one must then keep its meaning.
+    pub(crate) fn beside(self, parts: [(NameSource, &str); 2]) -> Self {
+        let token = self.token.filter(|(identity, subject)| {
+            let requested = self.requested.override_with(parts);
+            let request = self.request_tenancy(&requested, *subject);
+            let stated = request.fallback();
+            parts.iter().all(|(_, name)| name.is_empty())
+                || identity.tenancy_of(&request) != stated
+                || !subject.is_accessible(&stated, &|it| identity.allows(it))
+        });
+        Self { token, ..self }
+    }
+
+    fn request_tenancy<'r>(
+        &'r self,
+        requested: &'r RequestedTenancy,
+        subject: Subject,
+    ) -> RequestTenancy<'r> {
+        requested.about(subject, self.agent.startup_config().node.partition.as_str())
+    }
+
+    /// Like [`Self::complete`], but records what an unresolved token might have supplied.
+    fn complete_or_assume<'r>(
+        &self,
+        requested: &'r RequestedTenancy,
+    ) -> Result<Cow<'r, RequestedTenancy>, HttpError> {
+        if let (Some(assumed), Some((_, subject))) = (self.assumed, self.token)
+            && subject != Subject::Public
+            && (requested.partition.is_none() || requested.namespace.is_none())
+        {
+            // A proxy keeps admitting calls after a 503, even if the down policy is `deny`.
+            let is_for_proxy = self.endpoint_path.starts_with("/v1/agent/connect/");
+            if self.agent.startup_config().acl.infers_tenancy && !is_for_proxy {
+                return Err(AssumedTenancy::error());
+            }
+            assumed.record(requested, subject);
+        }
+        Ok(self.complete(requested))
+    }
+
+    /// Adds the names that the token supplies.
+    fn complete<'r>(&self, requested: &'r RequestedTenancy) -> Cow<'r, RequestedTenancy> {
+        let Some((identity, subject)) = self.token else { return Cow::Borrowed(requested) };
+        let request = self.request_tenancy(requested, subject);
+        let tenancy = identity.tenancy_of(&request);
+        if tenancy == request.fallback() {
+            return Cow::Borrowed(requested);
+        }
+        let or_token = |stated: &Option<SourcedName>, name: Str, field| {
+            Some(SourcedName { name, source: stated.as_ref().map_or(field, |it| it.source) })
+        };
+        let Tenancy { partition, namespace } = tenancy;
+        Cow::Owned(RequestedTenancy {
+            partition: or_token(&requested.partition, partition, NameSource::Token("Partition")),
+            namespace: or_token(&requested.namespace, namespace, NameSource::Token("Namespace")),
+        })
+    }
+
     /// Returns `true` if the request names a partition or namespace that this agent does not know.
     /// It may have been created a moment ago through another agent.
     pub(crate) fn may_be_unknown_here(&self) -> bool {
-        let RequestedTenancy { partition, namespace } = self.requested;
+        // The subject may depend on the body, so check the token's own tenancy in any case.
+        let token = self.token.and_then(|(identity, _)| identity.token());
+        if token.is_some_and(|it| !self.agent.cluster().knows_tenancy(&it.tenancy())) {
+            return true;
+        }
+        let requested = self.complete(self.requested);
+        let RequestedTenancy { partition, namespace } = &*requested;
         if partition.is_none() && namespace.is_none() {
             return false;
         }
@@ -59,7 +143,7 @@ impl ScopeResolver<'_> {
     /// # Errors
     /// Fails if it does not exist.
     pub(crate) fn partition(&self) -> Result<Str, HttpError> {
-        self.resolve_partition(self.requested)
+        self.resolve_partition(self.complete_or_assume(self.requested)?.as_ref())
     }
 
     /// Like [`Self::partition`], but for list endpoints, where `*` selects all partitions.
@@ -99,7 +183,8 @@ impl ScopeResolver<'_> {
 
     /// Like [`Self::partition`], but also takes the partition in the request body into account.
     pub(crate) fn partition_with_body(&self, name: &str) -> Result<Str, HttpError> {
-        self.resolve_partition(&self.requested.merge_body(BodyTenancy::new(name, ""))?)
+        let requested = self.requested.merge_body(BodyTenancy::new(name, ""))?;
+        self.resolve_partition(self.complete_or_assume(&requested)?.as_ref())
     }
 
     /// Returns the catalog scope of the request: the data imported from the peer named in `?peer=`,
@@ -179,7 +264,11 @@ impl ScopeResolver<'_> {
                 &*sourced_name.name,
             )));
         }
-        Ok(self.resolve_tenancy(requested, range)?.namespace)
+        // An agent has the services of only its own partition.
+        let token = self.token.filter(|(identity, _)| {
+            identity.token().is_none_or(|it| it.partition == agent_partition)
+        });
+        Ok(Self { token, ..*self }.resolve_tenancy(requested, range)?.namespace)
     }
 
     fn merge_body_tenancy(
@@ -224,6 +313,36 @@ impl ScopeResolver<'_> {
         requested: &RequestedTenancy,
         range: NamespaceRange,
     ) -> Result<Tenancy, HttpError> {
+        let tenancy = self.existing_tenancy(self.complete_or_assume(requested)?.as_ref(), range)?;
+        // In `default/default`, clients expect Consul's 404 for an unknown ID.
+        let is_default = &*tenancy.partition == DEFAULT && &*tenancy.namespace == DEFAULT;
+        if !is_default && subject::looks_up_id(self.endpoint_path) {
+            self.require_service_access(&tenancy)?;
+        }
+        Ok(tenancy)
+    }
+
+    /// Rejects another team's token before a lookup, whose result would reveal which IDs exist.
+    fn require_service_access(&self, tenancy: &Tenancy) -> Result<(), HttpError> {
+        let identity = self.agent.cluster().identify(self.caller)?;
+        if Subject::SERVICES.is_accessible(tenancy, &|it| identity.allows(it)) {
+            return Ok(());
+        }
+        let missing = MissingPermission::Permission(Permission {
+            resource: Resource::Service,
+            access: if self.is_read { Access::Read } else { Access::Write },
+            names: Names::Any,
+            tenancy: tenancy.clone(),
+        });
+        let hint = if self.is_read { "" } else { " (a node and its checks need 'node:write')" };
+        Err(RpcError::PermissionDenied(missing.message(identity.accessor()) + hint).into())
+    }
+
+    fn existing_tenancy(
+        &self,
+        requested: &RequestedTenancy,
+        range: NamespaceRange,
+    ) -> Result<Tenancy, HttpError> {
         let partition = self.resolve_partition(requested)?;
         let Some(SourcedName { name: namespace, source }) = requested.namespace.clone() else {
             return Ok(Tenancy { partition, namespace: default_name() });
@@ -244,14 +363,9 @@ impl ScopeResolver<'_> {
         if is_peer_read || self.agent.cluster().has_namespace(&tenancy) {
             return Ok(tenancy);
         }
-        let partition_flag = if model::Partition::is_builtin(partition) {
-            String::new()
-        } else {
-            format!(" -partition {partition}")
-        };
         let namespace = model::sanitize_name(namespace);
         Err(source.bad_request(&format!(
-            "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace}{partition_flag}"
+            "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace} -partition {partition}"
         )))
     }
 }

@@ -3,6 +3,7 @@
 
 use http::HeaderMap;
 use model::Str;
+use model::acl::{RequestTenancy, Subject};
 
 use crate::{error::HttpError, uri::query::Params};
 
@@ -25,6 +26,8 @@ pub(crate) enum NameSource {
     Query(&'static str),
     Header(&'static str),
     Body(&'static str),
+    /// A field of the caller's token.
+    Token(&'static str),
 }
 
 impl NameSource {
@@ -33,6 +36,7 @@ impl NameSource {
             Self::Query(name) => ("query parameter", name),
             Self::Header(name) => ("header", name),
             Self::Body(name) => ("body", name),
+            Self::Token(name) => ("token", name),
         }
     }
 
@@ -73,6 +77,19 @@ impl<'b> BodyTenancy<'b> {
 }
 
 impl RequestedTenancy {
+    pub(crate) fn about<'r>(
+        &'r self,
+        subject: Subject,
+        agent_partition: &'r str,
+    ) -> RequestTenancy<'r> {
+        RequestTenancy {
+            subject,
+            partition: self.partition.as_ref().map(|it| &*it.name),
+            namespace: self.namespace.as_ref().map(|it| &*it.name),
+            agent_partition,
+        }
+    }
+
     /// Parses the tenancy from the query string and headers.
     ///
     /// # Errors
@@ -150,8 +167,8 @@ fn merge_name(
             let (label, (kind, key)) = (level.label, previous.source.kind_and_name());
             Err(source.bad_request(&format!(
                 "{label} {name:?} differs from {label} {:?} in the {kind} {key:?}; specify only \
-                 one",
-                &*previous.name,
+                 one, with ?{}=, the header {} or the body",
+                &*previous.name, level.parameter, level.header,
             )))
         }
     }
@@ -195,14 +212,14 @@ mod tests {
     fn conflict_error_names_both_sources() {
         assert_eq!(
             parse_tenancy("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
-            r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" in the query parameter "partition"; specify only one"#
+            r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" in the query parameter "partition"; specify only one, with ?partition=, the header X-Consul-Partition or the body"#
         );
         assert!(parse_tenancy("ns=default&ns=b", &[]).unwrap_err().contains("\"b\" differs"));
         let query = parse_tenancy("ns=a", &[]).unwrap();
         let error = query.merge_body(BodyTenancy::new("", "b")).unwrap_err();
         assert_eq!(
             error.text,
-            r#"Invalid body: "Namespace" - namespace "b" differs from namespace "a" in the query parameter "ns"; specify only one"#
+            r#"Invalid body: "Namespace" - namespace "b" differs from namespace "a" in the query parameter "ns"; specify only one, with ?ns=, the header X-Consul-Namespace or the body"#
         );
         assert_eq!(names(&query.merge_body(BodyTenancy::new("x", "A")).unwrap()), ["x", "a"]);
     }

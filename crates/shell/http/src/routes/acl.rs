@@ -60,7 +60,7 @@ async fn write_object(call: &Call, object: AclObject) -> Result<Reply, HttpError
             Ok(policies::with_warnings(call.json(&policy)?, Some(&policy)))
         }
         AclObject::Role(role) => call.json(&role),
-        AclObject::AuthMethod(method) => call.json(&method),
+        AclObject::AuthMethod(method) | AclObject::NamespacingMethod(method) => call.json(&method),
         AclObject::BindingRule(rule) => call.json(&rule),
     }
 }

@@ -50,6 +50,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     }
     let agent = call.api.agent();
     agent.registration_acl().authorize_new_check(&call.caller, &definition)?;
+    call.prepare_registration(&definition.namespace).await?;
     agent.local().register_check(definition, Source::Api).await?;
     call.flush_local().await;
     Ok(Reply::empty_ok())

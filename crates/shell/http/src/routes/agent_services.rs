@@ -103,6 +103,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     };
     call.api.agent().registration_acl().authorize_service(&call.caller, &definition).await?;
     let referenced = upstream_references(&definition);
+    call.prepare_registration(&definition.namespace).await?;
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;
     Ok(references::warn(&call, referenced, Reply::empty_ok()).await)
@@ -156,7 +157,14 @@ fn fill_defaults(call: &Call, definition: &mut ServiceDefinition) -> Result<(), 
 
 /// `PUT /v1/agent/service/deregister/ID`
 pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
-    let namespace = call.scope().single_local_namespace()?;
+    // An instance can outlast its namespace, as after the restore of an older snapshot.
+    let namespace = call.scope().single_local_namespace().or_else(|error| {
+        let local = call.api.agent().local();
+        let requested = call.scope().requested;
+        let is_local = requested.partition.iter().all(|it| it.name == local.node().partition);
+        let named = requested.namespace.as_ref().map(|it| it.name.clone());
+        named.filter(|it| is_local && local.service(it, &call.path_suffix).is_some()).ok_or(error)
+    })?;
     call.api.agent().registration_acl().authorize_service_id(
         &call.caller,
         &namespace,

@@ -19,7 +19,7 @@ use crate::{
     call::Call,
     error::HttpError,
     filter::fields::SERVICE_DEFAULTS,
-    request::{body, tenancy::BodyTenancy},
+    request::{body, scope::ScopeResolver, subject, tenancy::BodyTenancy},
     response::reply::Reply,
 };
 
@@ -39,7 +39,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     let tenancy = if ConfigEntry::is_shared_kind(entry.kind()) {
         partition_wide_tenancy(&call, &entry)?
     } else {
-        call.scope().tenancy_with_body(&[BodyTenancy::new(
+        scope_for_kind(&call, entry.kind()).tenancy_with_body(&[BodyTenancy::new(
             entry_tenancy.partition(),
             entry_tenancy.namespace(),
         )])?
@@ -101,15 +101,20 @@ fn unwritable_kind_error(kind: UnwritableKind) -> HttpError {
 /// Returns the tenancy of a config entry that applies to a whole partition. Such an entry is always
 /// in the `default` namespace.
 fn partition_wide_tenancy(call: &Call, entry: &ConfigEntry) -> Result<Tenancy, HttpError> {
-    Ok(Tenancy::of_partition(&call.scope().partition_with_body(entry.tenancy().partition())?))
+    let scope = scope_for_kind(call, entry.kind());
+    Ok(Tenancy::of_partition(&scope.partition_with_body(entry.tenancy().partition())?))
+}
+
+fn scope_for_kind<'c>(call: &'c Call, kind: &str) -> ScopeResolver<'c> {
+    call.scope().about(|| subject::of_config_kind(kind))
 }
 
 /// Returns the tenancy in which to look up an entry of this kind.
 fn tenancy_for_kind(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
     if ConfigEntry::is_shared_kind(kind) {
-        Ok(Tenancy::of_partition(&call.partition()?))
+        Ok(Tenancy::of_partition(&scope_for_kind(call, kind).partition()?))
     } else {
-        call.tenancy()
+        scope_for_kind(call, kind).tenancy()
     }
 }
 
@@ -158,7 +163,7 @@ async fn list(call: &Call, kind: Str) -> Result<Reply, HttpError> {
 }
 
 fn list_tenancy(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
-    let tenancy = call.scope().tenancy_for_list()?;
+    let tenancy = scope_for_kind(call, kind).tenancy_for_list()?;
     Ok(if ConfigEntry::is_shared_kind(kind) {
         Tenancy::of_partition(&tenancy.partition)
     } else {

@@ -2,7 +2,7 @@
 //! by peer.
 
 use model::{
-    Str, Tenancy,
+    FullName, Str, Tenancy,
     intention::{Caller, Service},
     tenancy::DEFAULT,
 };
@@ -39,7 +39,8 @@ impl IntentionPair {
         let source = body.source_tenancy_fields();
         let caller = match &*body.peer {
             "" => {
-                let tenancy = call.scope().tenancy_from_parts(source, true)?;
+                let scope = call.scope().beside(body.destination_tenancy_fields());
+                let tenancy = scope.tenancy_from_parts(source, true)?;
                 let service = Service { name: body.source.clone(), tenancy };
                 Caller { peer: "".into(), service }
             }
@@ -60,20 +61,11 @@ pub(super) fn parse_source(
     source: &str,
     allow_wildcard: bool,
 ) -> Result<Caller, HttpError> {
-    match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
-        // Reject an empty peer name, because it would select the local service.
-        Some(("", _)) => Err(HttpError::bad_request(
-            "the peer name in \"source\" is empty; expected peer:NAME/service",
-        )),
-        Some((peer, rest)) => {
-            let QualifiedName { name, namespace, .. } = QualifiedName::parse("source", rest)?;
-            Ok(peer_caller(peer, namespace, name))
-        }
-        None => Ok(Caller {
-            peer: "".into(),
-            service: parse_service(call, "source", source, allow_wildcard)?,
-        }),
+    let FullName { peer, namespace, name, .. } = parse_name("source", source)?;
+    if !peer.is_empty() {
+        return Ok(peer_caller(peer, namespace, name));
     }
+    Ok(Caller { peer: "".into(), service: parse_service(call, "source", source, allow_wildcard)? })
 }
 
 fn peer_caller(peer: &str, namespace: &str, name: &str) -> Caller {
@@ -89,7 +81,8 @@ pub(super) fn parse_service(
     text: &str,
     allow_wildcard: bool,
 ) -> Result<Service, HttpError> {
-    if let Some((peer, _)) = text.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
+    let FullName { peer, partition, namespace, name } = parse_name(parameter, text)?;
+    if !peer.is_empty() {
         return Err(HttpError::bad_request(match parameter {
             "destination" => format!(
                 "destination {text:?} is a service of peer {peer:?}; manage and check its intentions in that cluster"
@@ -99,7 +92,6 @@ pub(super) fn parse_service(
             ),
         }));
     }
-    let QualifiedName { name, namespace, partition } = QualifiedName::parse(parameter, text)?;
     let origin = NameSource::Query(parameter);
     let tenancy = call
         .scope()
@@ -107,48 +99,7 @@ pub(super) fn parse_service(
     Ok(Service { name: name.into(), tenancy })
 }
 
-/// A service name of the form `name`, `namespace/name` or `partition/namespace/name`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct QualifiedName<'t> {
-    name: &'t str,
-    namespace: &'t str,
-    partition: &'t str,
-}
-
-impl<'t> QualifiedName<'t> {
-    fn parse(parameter: &str, text: &'t str) -> Result<Self, HttpError> {
-        let mut parts = text.rsplit('/');
-        let mut next = || parts.next().unwrap_or_default();
-        let (name, namespace, partition) = (next(), next(), next());
-        if parts.next().is_some() || name.is_empty() {
-            return Err(HttpError::bad_request(format!(
-                "{parameter:?} query parameter must be of the form [[partition/]namespace/]service"
-            )));
-        }
-        Ok(Self { name, namespace, partition })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::QualifiedName;
-
-    #[test]
-    fn parses_names_with_one_to_three_parts() {
-        let parts = |text| {
-            let QualifiedName { name, namespace, partition } =
-                QualifiedName::parse("source", text).unwrap();
-            (partition, namespace, name)
-        };
-        assert_eq!(parts("web"), ("", "", "web"));
-        assert_eq!(parts("n/web"), ("", "n", "web"));
-        assert_eq!(parts("p/n/web"), ("p", "n", "web"));
-        for text in ["a/b/c/web", "default/"] {
-            assert_eq!(
-                QualifiedName::parse("source", text).unwrap_err().status.as_u16(),
-                400,
-                "{text}"
-            );
-        }
-    }
+fn parse_name<'t>(parameter: &'static str, text: &'t str) -> Result<FullName<'t>, HttpError> {
+    FullName::parse_lenient(text)
+        .map_err(|error| NameSource::Query(parameter).bad_request(&error.to_string()))
 }

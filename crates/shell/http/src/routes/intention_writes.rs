@@ -2,7 +2,11 @@
 //! Each is stored as a source in the destination's `service-intentions` entry.
 
 use http::Method;
-use model::{acl::MissingPermission, intention::IntentionChange};
+use model::{
+    Tenancy,
+    acl::{MissingPermission, Resource, Subject},
+    intention::IntentionChange,
+};
 use serde_json::json;
 use server::{ChangeIntention, RpcError};
 use state::query::{IntentionGet, IntentionLookup};
@@ -66,6 +70,18 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
+/// Returns `true` if the caller may not learn whether the intention exists. In `default/default`,
+/// clients expect Consul's 404.
+fn is_between_other_teams(call: &Call, query: &IntentionGet) -> Result<bool, HttpError> {
+    let IntentionGet::Between { source, destination } = query else { return Ok(false) };
+    let identity = call.identity()?;
+    let reads = |tenancy: &Tenancy| {
+        Subject::Guarded(&[Resource::Intention]).is_accessible(tenancy, &|it| identity.allows(it))
+    };
+    let reads_source = source.peer.is_empty() && reads(&source.service.tenancy);
+    Ok(destination.tenancy != Tenancy::default() && !reads_source && !reads(&destination.tenancy))
+}
+
 /// Responds with the intention if the caller has intention read permission on its source or
 /// destination.
 async fn read(call: &Call, query: IntentionGet) -> Result<Reply, HttpError> {
@@ -74,9 +90,14 @@ async fn read(call: &Call, query: IntentionGet) -> Result<Reply, HttpError> {
     let meta = Meta { filtered_by_acls: false, ..meta };
     let intention = match &lookup {
         IntentionLookup::Found(entry) => query.find_in(entry),
-        IntentionLookup::Missing => None,
-        IntentionLookup::Hidden => {
-            let message = MissingPermission::Unnamed.message(call.identity()?.accessor());
+        IntentionLookup::Missing if !is_between_other_teams(call, &query)? => None,
+        IntentionLookup::Missing | IntentionLookup::Hidden => {
+            let tenancy = match &query {
+                IntentionGet::Between { destination, .. } => destination.tenancy.clone(),
+                IntentionGet::ById { partition, .. } => Tenancy::all_namespaces(partition),
+            };
+            let message =
+                MissingPermission::Concealed(tenancy).message(call.identity()?.accessor());
             return Err(RpcError::PermissionDenied(message).into());
         }
     };

@@ -34,8 +34,14 @@ pub(super) async fn list_or_create(call: Call) -> Result<Reply, HttpError> {
 }
 
 async fn list(call: Call) -> Result<Reply, HttpError> {
-    let query =
-        query::IntentionList { tenancy: call.scope().tenancy_for_list()?, keep_groups: true };
+    let mut tenancy = call.scope().tenancy_for_list()?;
+    // A token also reads intentions by their source, so the namespace that it supplies must not
+    // hide those in `default`.
+    if call.requested_tenancy.namespace.is_none() && &*tenancy.namespace != model::tenancy::DEFAULT
+    {
+        tenancy = Tenancy::all_namespaces(&tenancy.partition);
+    }
+    let query = query::IntentionList { tenancy, keep_groups: true };
     let (entries, meta) = call.read(&query).await?.into_parts();
     let all = sorted_by_precedence(entries.iter().map(|entry| &**entry));
     let rows: Vec<Intention> = all.iter().map(Intention::from).collect();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent::{AgentAction, ForceLeaveError};
+use agent::ForceLeaveError;
 use http::{Method, StatusCode};
 use model::{
     NodeName, Secret,
@@ -17,7 +17,7 @@ use state::{
     query::{HostList, JoinTokenList},
 };
 
-use super::acl::require_acls_enabled;
+use super::{acl::require_acls_enabled, membership::authorize_for_member};
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -104,6 +104,7 @@ async fn remove(call: &Call, mut request: RemoveHost) -> Result<Reply, HttpError
     let force = call.flag_param("force")?;
     // Start with a dry run, so that the leader checks the permissions before gossip is changed.
     let plan = call.operate(RemoveHost { dry_run: true, ..request.clone() }).await?;
+    let is_known = plan.found || plan.record.is_some();
     // Keep the node ID, which the leader may know only from the member that is pruned below.
     request.node_id = plan.record.map(|record| record.node_id).unwrap_or_default();
     // With `?force`, delete the host's tokens before removing it from gossip, because a compromised
@@ -120,14 +121,18 @@ async fn remove(call: &Call, mut request: RemoveHost) -> Result<Reply, HttpError
         if member.partition() != &*request.partition {
             // Remove a known host even if its gossip tags name another partition. The host sets
             // those tags itself, and must not be able to prevent the deletion of its tokens.
-            if plan.found {
+            if is_known {
                 continue;
             }
             let text =
                 format!("the node is in partition {:?}; name that partition", member.partition());
             return Err(HttpError::bad_request(text));
         }
-        call.authorize(AgentAction::ForceLeave)?;
+        if authorize_for_member(call, &member.name, false).is_err() {
+            // The member claims to be a server. Its tags must not prevent a forced removal either.
+            is_running = true;
+            continue;
+        }
         is_running |= if request.dry_run {
             member.status == MemberStatus::Alive
         } else {

@@ -7,7 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use agent::{AgentAction, ForceLeaveError, WanPool};
 use http::StatusCode;
-use model::{Node, NodeName, Scope, Str, tenancy::DEFAULT};
+use model::{
+    Node, NodeName, Scope, Str, Tenancy,
+    acl::{Access, Permission, Required, Resource},
+    tenancy::DEFAULT,
+};
 use server::RpcError;
 use state::{Command, query};
 use syntax::sanitize::redact_tokens;
@@ -122,14 +126,24 @@ pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
     let (name, target) = (&*node.node, call.path_suffix.as_str());
     let wan_name = target.strip_suffix(&*node.datacenter).and_then(|name| name.strip_suffix('.'));
     let is_wan = call.params.has("wan");
+    let members = pool.serf().members().borrow().clone();
+    let is_client = !is_wan && members.get(target).is_some_and(|it| it.server_address().is_none());
+    // A denial would reveal another team's agent and its partition.
+    let is_hidden = match authorize_for_member(&call, target, is_wan) {
+        Err(error) if !is_client => return Err(error),
+        authorized => authorized.is_err(),
+    };
+    let reply = if is_hidden { Reply::empty_ok() } else { force_leave_reply(&call, target) };
     let wan_pool = call.api.agent().wan_pool();
     let is_alone = pool.is_alone() && (!is_wan || wan_pool.other_members().is_empty());
     // For a lone agent, naming itself has no effect.
     if is_alone && (wan_name == Some(name) || (!is_wan && target == name)) {
-        return Ok(Reply::empty_ok());
+        return Ok(reply);
     }
     let prune = call.params.has("prune");
-    let outcome = if is_wan {
+    let outcome = if is_hidden {
+        Err(ForceLeaveError::Unknown(target.into()))
+    } else if is_wan {
         wan_pool.force_leave(target, prune).await
     } else {
         pool.serf().probe_and_force_leave(target, prune).await
@@ -145,7 +159,37 @@ pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
             }
         }
     }
-    Ok(Reply::empty_ok())
+    Ok(reply)
+}
+
+/// Warns if the member is not in the stated partition. That is no error, because a name is unique
+/// in the gossip pool, and release 0.5.0 accepted any partition.
+fn force_leave_reply(call: &Call, name: &str) -> Reply {
+    let members = call.api.agent().pool().serf().members().borrow().clone();
+    let stated = call.params.get("partition");
+    match members.get(name) {
+        Some(member) if !stated.is_empty() && !member.partition().eq_ignore_ascii_case(stated) => {
+            Reply::empty_ok()
+                .with_warning("the member is in another partition; its name alone selected it")
+        }
+        _ => Reply::empty_ok(),
+    }
+}
+
+/// Requires `operator:write` in the member's partition or the default one. All partitions share one
+/// gossip pool, so the permission in this agent's partition does not suffice. Servers belong to the
+/// whole cluster.
+pub(super) fn authorize_for_member(call: &Call, name: &str, is_wan: bool) -> Result<(), HttpError> {
+    let members = call.api.agent().pool().serf().members().borrow().clone();
+    let partition = match members.get(name) {
+        None if !is_wan => return Ok(()),
+        Some(member) if !is_wan && member.server_address().is_none() => member.partition(),
+        _ => DEFAULT,
+    };
+    let alternatives = [partition, DEFAULT].map(|partition| {
+        Permission::unnamed(Resource::Operator, Access::Write, &Tenancy::of_partition(partition))
+    });
+    Ok(call.cluster().require(&call.caller, &Required::Any(alternatives.into()))?)
 }
 
 /// Returns `false` if the servers do not await the node.

@@ -10,7 +10,8 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 pub(super) async fn report(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
     let node = NodeName::from(&*call.required_suffix("Missing node name")?);
-    match call.operate(InspectRemoval { partition: call.partition()?, node }).await? {
+    let request = InspectRemoval { partition: call.partition()?, node, is_confined: false };
+    match call.operate(request).await? {
         Some(report) => call.json(&report),
         None => Err(HttpError::not_found("the partition has no record of a removal of this host")),
     }

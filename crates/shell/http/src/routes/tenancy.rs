@@ -133,14 +133,32 @@ fn require_matching_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
     )))
 }
 
+/// Returns the fix for a write to a namespace outside the token's partition. The token does not
+/// supply that partition, because namespaces are read without a permission.
+fn partition_hint(call: &Call, command: &Command) -> Option<String> {
+    let partition = match command {
+        Command::NamespacePut { namespace, .. } => &namespace.partition,
+        Command::NamespaceDelete { tenancy } => &tenancy.partition,
+        _ => return None,
+    };
+    let own = &call.tenancy_source.as_ref()?.token()?.partition;
+    (own != partition).then(|| {
+        format!("; for the token's own partition, use -partition {own} or ?partition={own}")
+    })
+}
+
 /// Applies a command. An invalid command and a rejection by the store are client errors, and map to
 /// 400.
 async fn apply_and_reply(call: &Call, mut command: Command) -> Result<Reply, HttpError> {
     command.validate(None).map_err(|error| HttpError::bad_request(error.to_string()))?;
     call.require_datacenter()?;
+    let hint = partition_hint(call, &command).unwrap_or_default();
     match call.apply_command(command).await {
         Ok(_) => Ok(Reply::empty_ok()),
         Err(server::RpcError::Rejected(error)) => Err(HttpError::bad_request(error.to_string())),
+        Err(server::RpcError::PermissionDenied(message)) => {
+            Err(server::RpcError::PermissionDenied(message + &hint).into())
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -1,7 +1,7 @@
 //! The trace of a call between two services.
 
 use http::Method;
-use model::{Str, Tenancy, intention::Service};
+use model::{FullName, Tenancy, intention::Service};
 use troubleshoot::call::{CallRequest, Target, request::RequestPath};
 
 use super::{
@@ -34,10 +34,11 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
     let source = parse_source(call, source, false)?;
     let destination = match imported_name(destination, call.peer())? {
         None => Target::local(&parse_service(call, "destination", destination, false)?),
-        Some(Imported { peer, namespace, name }) => {
+        Some(imported) => {
             // The namespace is the peer's, so it need not exist here.
-            let Tenancy { partition, namespace: own } = source.service.tenancy.clone();
-            let tenancy = Tenancy { partition, namespace: namespace.map_or(own, Str::from) };
+            let own = &source.service.tenancy;
+            let FullName { peer, namespace, name, .. } = imported.or_tenancy("", &own.namespace);
+            let tenancy = Tenancy { partition: own.partition.clone(), namespace: namespace.into() };
             Target::new(peer, tenancy, &name.into())
         }
     };
@@ -78,33 +79,20 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
     })
 }
 
-#[derive(Debug, PartialEq, Eq)]
-struct Imported<'t> {
-    peer: &'t str,
-    namespace: Option<&'t str>,
-    name: &'t str,
-}
-
 /// Parses `peer:PEER/[NAMESPACE/]NAME`, or `[NAMESPACE/]NAME` if `peer` is set. Returns `None` for
 /// a local destination.
-fn imported_name<'t>(text: &'t str, peer: &'t str) -> Result<Option<Imported<'t>>, HttpError> {
-    let (peer, rest) = match (text.strip_prefix("peer:"), peer) {
-        (None, "") => return Ok(None),
-        (None, peer) => (peer, text),
-        (Some(rest), "") => rest.split_once('/').unwrap_or((rest, "")),
-        (Some(_), _) => {
-            return Err(HttpError::bad_request(
-                "the peer is named twice; use either peer or a destination of the form peer:NAME/",
-            ));
-        }
-    };
-    let (namespace, name) = rest.split_once('/').map_or((None, rest), |(a, b)| (Some(a), b));
-    if peer.is_empty() || namespace == Some("") || name.is_empty() || name.contains('/') {
-        return Err(HttpError::bad_request(
+fn imported_name<'t>(text: &'t str, peer: &'t str) -> Result<Option<FullName<'t>>, HttpError> {
+    match (text.starts_with("peer:"), peer, FullName::parse(text)) {
+        (false, "", _) => Ok(None),
+        (false, _, Ok(name)) if name.partition.is_empty() => Ok(Some(FullName { peer, ..name })),
+        (true, "", Ok(name)) if !name.peer.is_empty() => Ok(Some(name)),
+        (true, _, _) if !peer.is_empty() => Err(HttpError::bad_request(
+            "the peer is named twice; use either peer or a destination of the form peer:NAME/",
+        )),
+        _ => Err(HttpError::bad_request(
             "a destination at a peer must be of the form peer:PEER/[namespace/]service",
-        ));
+        )),
     }
-    Ok(Some(Imported { peer, namespace, name }))
 }
 
 #[cfg(test)]
@@ -114,11 +102,13 @@ mod tests {
     #[test]
     fn parses_both_forms_of_an_imported_destination() {
         let parsed = |text, peer| imported_name(text, peer).ok();
-        let api = |namespace| Some(Some(Imported { peer: "east", namespace, name: "api" }));
+        let api = |namespace| {
+            Some(Some(FullName { peer: "east", partition: "", namespace, name: "api" }))
+        };
         assert_eq!(parsed("team/api", ""), Some(None));
-        assert_eq!(parsed("peer:east/api", ""), api(None));
-        assert_eq!(parsed("peer:east/team/api", ""), api(Some("team")));
-        assert_eq!(parsed("team/api", "east"), api(Some("team")));
+        assert_eq!(parsed("peer:east/api", ""), api(""));
+        assert_eq!(parsed("peer:east/team/api", ""), api("team"));
+        assert_eq!(parsed("team/api", "east"), api("team"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use server::LeaderContact;
 use crate::{
     call::Call,
     error::HttpError,
-    request::{body::ReceivedBody, decode::txn},
+    request::{body::ReceivedBody, decode::txn, subject},
     response::reply::Reply,
     shape::txn::TxnResponseBody,
 };
@@ -28,8 +28,9 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
         match operation {
             Ok(mut operation) => {
                 check_value_size(&call, &operation)?;
+                let scope = call.scope().about(|| subject::of_operation(&operation));
                 txn::fill_defaults(&mut operation, call.datacenter(), |names| {
-                    call.scope().tenancy_with_body(names)
+                    scope.tenancy_with_body(names)
                 })?;
                 valid.push(operation);
             }

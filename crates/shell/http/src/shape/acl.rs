@@ -34,6 +34,8 @@ pub(crate) struct TokenResponse<'t> {
     #[serde(skip_serializing_if = "str::is_empty")]
     auth_method: &'t str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    auth_method_namespace: Option<&'t str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     expiration_time: Option<Timestamp>,
     create_time: Timestamp,
     hash: &'t ContentHash,
@@ -70,6 +72,7 @@ impl<'t> From<&'t Token> for TokenResponse<'t> {
             identities: Grants { policies: Vec::new(), ..token.grants.clone() },
             local: token.local,
             auth_method: &token.auth_method,
+            auth_method_namespace: token.by_namespace_rule.then(|| token.auth_method_namespace()),
             expiration_time: token.expiration_time,
             create_time: token.create_time,
             hash: &token.hash,
@@ -170,11 +173,12 @@ impl<'p> From<&'p Policy> for ListedPolicy<'p> {
     }
 }
 
-/// Serializes an auth method for a list, without its `Config`.
+/// Serializes an auth method for a list, without its `Config` and `NamespaceRules`.
 pub(crate) fn auth_method_list_entry(method: &AuthMethod) -> Value {
     let mut value = json!(method);
     if let Some(fields) = value.as_object_mut() {
         fields.shift_remove("Config");
+        fields.shift_remove("NamespaceRules");
     }
     value
 }

@@ -19,7 +19,11 @@ const TEST_PATH_HEADER: &str = "x-consul-test-path";
 
 impl UiRequest {
     pub(super) async fn page_reply(&self) -> Reply {
-        let UiCaller { caller, visitor } = self.ui_caller().await;
+        let client = self.ui_caller().await;
+        if let Some(tenancy) = self.provisional_tenancy(&client) {
+            return self.home_reply(&client, tenancy).await;
+        }
+        let UiCaller { caller, visitor } = client;
         let (shell, now) = (self.render_context(visitor), self.api.agent().cluster().now());
         let Some(page) = self.resolve_page(&self.path, &self.query) else {
             let data = PageData::not_found(self.datacenter(), &self.path, now);

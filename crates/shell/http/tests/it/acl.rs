@@ -1,6 +1,7 @@
 //! Tests the ACL endpoints against responses and errors recorded from Consul.
 
 mod login;
+mod partitions;
 mod rules;
 
 use http::Request;

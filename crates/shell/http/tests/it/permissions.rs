@@ -3,6 +3,7 @@
 
 mod audit;
 mod cluster;
+mod decoys;
 mod differences;
 mod hidden;
 mod page_paths;
@@ -10,6 +11,7 @@ mod proxy_reports;
 mod queries;
 mod reserved_ids;
 mod table;
+mod token_tenancy;
 mod traces;
 
 use std::{collections::BTreeMap, time::SystemTime};
@@ -36,6 +38,7 @@ const HIDDEN_NAMES: [&str; 6] =
 fn classify_response(response: &crate::cluster::TestResponse) -> String {
     let lacks = |text: &str| {
         let (_, permission) = text.split_once(" lacks permission ")?;
+        let permission = permission.split("; for the token's own partition").next()?;
         Some(permission.split(". The anonymous token").next()?.to_owned())
     };
     let body = response.body.split(" (reset index: ").next().unwrap_or_default();
@@ -78,8 +81,14 @@ async fn every_request_requires_same_permission_as_consul() {
             if let Some(setup) = setup {
                 fixture.send_table_request(setup, number, Some(MANAGEMENT_TOKEN)).await;
             }
+            let mut request = request.clone();
+            // This token would otherwise address its own partition.
+            if name == "wrong-partition:inside" && !request.path.contains("partition=") {
+                let separator = if request.path.contains('?') { '&' } else { '?' };
+                request.path = format!("{}{separator}partition=default", request.path).leak();
+            }
             let response = fixture
-                .send_table_request(request, number * 1_000 + turn, fixture.secret(name))
+                .send_table_request(&request, number * 1_000 + turn, fixture.secret(name))
                 .await;
             let is_unprivileged = name == "nobody" || name.starts_with("wrong-partition");
             let shows = |needle: &&str| response.status == 200 && response.body.contains(needle);

@@ -185,3 +185,34 @@ async fn serves_oidc_callback_at_consul_path() {
     assert!(!page.body.contains("only-once"), "{}", page.body);
     acl.cluster.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_page_is_in_a_tenancy_that_the_token_can_read() {
+    let acl = AclCluster::start().await;
+    acl.put("/v1/partition", json!({"Name": "finance"})).await;
+    acl.put("/v1/namespace?partition=finance", json!({"Name": "billing"})).await;
+    let provisional = "/ui/dc1/services?start";
+    assert_eq!(acl.cluster.get("/ui/").await.headers["location"], provisional);
+    assert_eq!(acl.cluster.get(provisional).await.status, 200);
+    let billing = "/ui/_finance/~billing/dc1/services";
+    let read = r#"service "api" { policy = "read" }"#;
+    let nested = format!(r#"partition "finance" {{ namespace "billing" {{ {read} }} }}"#);
+    for (tenancy, rules, home) in [
+        ("partition=finance", read, "/ui/_finance/dc1/services"),
+        ("partition=finance&ns=billing", read, billing),
+        ("partition=default", nested.as_str(), billing),
+    ] {
+        let policy = json!({"Name": "p", "Rules": rules});
+        let policy = acl.put(&format!("/v1/acl/policy?{tenancy}"), policy).await;
+        let token = json!({"Policies": [{"ID": policy["ID"]}]});
+        let token = acl.put(&format!("/v1/acl/token?{tenancy}"), token).await;
+        let secret = token["SecretID"].as_str().unwrap();
+        for path in ["/ui/", provisional] {
+            let response = acl.call_as(secret, "GET", path, &Value::Null).await;
+            assert_eq!(response.headers["location"], home, "{tenancy}");
+        }
+    }
+    assert_eq!(acl.get("/ui/").await.headers["location"], "/ui/dc1/services");
+    assert_eq!(acl.get(&format!("{billing}?start")).await.headers["location"], billing);
+    acl.cluster.agent.shutdown().await;
+}

@@ -120,7 +120,7 @@ impl Feeds {
             Caller::Client(Some(secret)) => fingerprint(secret.expose()),
             Caller::Client(None) => "anonymous".into(),
             Caller::Recovery => "recovery".into(),
-            Caller::Agent | Caller::Server => "internal".into(),
+            Caller::Agent | Caller::Server | Caller::PartitionReader(_) => "internal".into(),
         };
         let id = self.next_id();
         let feeds = Arc::clone(self);

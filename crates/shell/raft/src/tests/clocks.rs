@@ -37,6 +37,7 @@ async fn slow_clock_of_two_delays_expiry_but_does_not_backdate_a_removal() {
         kind: RemovalKind::Removed,
         node_id: "".into(),
         raft_ids: [7].into(),
+        is_confined: false,
     };
     for (change, days) in [(RemovalChange::Remove(order), 0), (RemovalChange::Expire, -9)] {
         let (log_time, wall) =

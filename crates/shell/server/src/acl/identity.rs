@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 use model::{
     Caller, NodeName, Scope, ServiceName, Str, Tenancy, Timestamp,
     acl::{
-        ANONYMOUS, Access, Authorizer, MissingPermission, Permission, Required, Resource, Token,
+        ANONYMOUS, Access, Authorizer, MissingPermission, Permission, RequestTenancy, Required,
+        Resource, TenancyInference, Token,
     },
     join::HostId,
     tenancy::DEFAULT,
@@ -48,11 +49,14 @@ pub struct Identity {
     /// stored token.
     token: Option<Arc<Token>>,
     host_node: Option<HostNode>,
+    inference: TenancyInference,
+    /// The identity that `acl.down_policy` has replaced. It grants nothing.
+    replaced: Option<Arc<Self>>,
     /// Index of the last change to these permissions.
     index: u64,
     /// Expiry of the token on the monotonic clock.
     expires_at: Option<Instant>,
-    /// Watch on the token and its roles and policies.
+    /// Watch on the token, its roles and policies, and the exports of other partitions.
     registration: Option<Registration>,
     /// Recent cached results that are known to be fully visible to this identity, so that filtering
     /// can be skipped for them. Only their addresses are compared.
@@ -69,6 +73,8 @@ impl Identity {
             rule_bytes: 0,
             token: None,
             host_node: None,
+            inference: TenancyInference::Off,
+            replaced: None,
             index: 0,
             expires_at: None,
             registration: None,
@@ -95,8 +101,28 @@ impl Identity {
         Self { host_node, ..self }
     }
 
+    pub(crate) fn with_inference(self, inference: TenancyInference) -> Self {
+        Self { inference, ..self }
+    }
+
+    /// Returns `false` if [`Self::tenancy_of`] always returns the request's fallback.
+    pub const fn supplies_tenancy(&self) -> bool {
+        !self.inference.is_off()
+    }
+
+    /// Returns the partition and namespace of a request from this caller.
+    pub fn tenancy_of(&self, request: &RequestTenancy<'_>) -> Tenancy {
+        match (&self.token, &self.authorizer) {
+            (Some(token), Some(authorizer)) => {
+                request.resolve(&token.tenancy(), authorizer, self.inference)
+            }
+            _ => request.fallback(),
+        }
+    }
+
     pub(crate) fn with_rule_bytes(self, rule_bytes: usize) -> Self {
-        Self { rule_bytes, ..self }
+        let implied_bytes = self.authorizer.as_ref().map_or(0, |it| it.implied().size());
+        Self { rule_bytes: rule_bytes + implied_bytes, ..self }
     }
 
     /// Estimates the identity's memory in bytes. Identities with equal policies split the cost of
@@ -104,11 +130,18 @@ impl Identity {
     pub(crate) fn size(&self) -> usize {
         let watches = self.registration.as_ref().map_or(0, Registration::watch_count);
         let sharers = self.authorizer.as_ref().map_or(1, Arc::strong_count);
-        IDENTITY_BYTES + watches * WATCH_BYTES + self.rule_bytes / sharers
+        let replaced = self.replaced.as_deref().map_or(0, Self::size);
+        IDENTITY_BYTES + replaced + watches * WATCH_BYTES + self.rule_bytes / sharers
     }
 
-    pub(crate) fn into_unresolved(self) -> Self {
-        Self { accessor: UNRESOLVED_ACCESSOR.into(), ..self }
+    pub(crate) fn into_unresolved(self, replaced: Option<Arc<Self>>) -> Self {
+        Self { accessor: UNRESOLVED_ACCESSOR.into(), replaced, ..self }
+    }
+
+    /// Returns the identity that supplies an omitted tenancy, so that `acl.down_policy` moves no
+    /// request. Never authorize with it.
+    pub fn last_resolved(self: &Arc<Self>) -> &Arc<Self> {
+        self.replaced.as_ref().unwrap_or(self)
     }
 
     /// Returns `true` if the permissions come from `acl.down_policy` instead of from a server.
@@ -139,6 +172,8 @@ impl Identity {
             rule_bytes: 0,
             token,
             host_node: None,
+            inference: TenancyInference::Off,
+            replaced: None,
             index,
             expires_at,
             registration: Some(registration),

@@ -10,7 +10,9 @@ mod providers;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use auth::{Attributes, Binding, Method, apply_binding_rules, check_binding_rule, token_name};
+use auth::{
+    Attributes, Binding, Method, apply_binding_rules, check_binding_rule, token_name, token_tenancy,
+};
 use model::{
     Secret, Str, Tenancy,
     acl::{AuthMethod, BindingRule, Token},
@@ -141,9 +143,9 @@ impl LoginManager {
         caller: &Attributes,
         meta: &BTreeMap<Str, Str>,
     ) -> Result<Arc<Token>, RpcError> {
-        let tenancy = method.tenancy();
+        let tenancy = token_tenancy(method, caller).map_err(invalid_request)?;
         let rules =
-            query::BindingRuleList { tenancy: tenancy.clone(), method: method.name.clone() };
+            query::BindingRuleList { tenancy: method.tenancy(), method: method.name.clone() };
         let rules = self.replica.store().query(&rules);
         let rules = rules.iter().map(|rule| &**rule);
         let Binding { grants, roles } =
@@ -154,6 +156,7 @@ impl LoginManager {
         token.description = login_token_description(meta).into();
         token.local = &*method.token_locality != "global";
         token.auth_method = method.name.clone();
+        token.by_namespace_rule = tenancy.namespace != method.namespace;
         (token.grants, token.roles) = (grants, roles);
         let token = self.tokens.populate_new_token(request, token, method.max_token_ttl.0)?;
         self.tokens.write_token(request, token, true).await

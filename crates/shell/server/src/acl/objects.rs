@@ -26,14 +26,26 @@ pub enum AclObject {
     Role(Arc<Role>),
     AuthMethod(Arc<AuthMethod>),
     BindingRule(Arc<BindingRule>),
+    /// An auth method with namespace rules. A 0.5.0 server rejects this variant, whereas it would
+    /// drop the rules from the other.
+    NamespacingMethod(Arc<AuthMethod>),
 }
 
 impl AclObject {
+    /// Wraps an auth method in the variant that it must be sent as.
+    pub fn from_auth_method(method: AuthMethod) -> Self {
+        if method.namespace_rules.is_empty() {
+            Self::AuthMethod(Arc::new(method))
+        } else {
+            Self::NamespacingMethod(Arc::new(method))
+        }
+    }
+
     fn tenancy(&self) -> Tenancy {
         match self {
             Self::Policy(policy) => policy.tenancy(),
             Self::Role(role) => role.tenancy(),
-            Self::AuthMethod(method) => method.tenancy(),
+            Self::AuthMethod(method) | Self::NamespacingMethod(method) => method.tenancy(),
             Self::BindingRule(rule) => rule.tenancy(),
         }
     }
@@ -76,7 +88,7 @@ impl AclObjectWriter {
             AclObject::Role(role) => AclObject::Role(
                 self.commit_and_read(request, build_role_command(request, &role)?).await?,
             ),
-            AclObject::AuthMethod(method) => {
+            AclObject::AuthMethod(method) | AclObject::NamespacingMethod(method) => {
                 let method = AuthMethod::clone(&method);
                 let query = query::AuthMethodGet { tenancy, name: method.name.clone() };
                 let command = self.logins.build_auth_method_command(method).await?;

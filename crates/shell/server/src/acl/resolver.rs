@@ -7,15 +7,19 @@
 //! [`Identity::changed`]. Compiled rules are cached separately, by content, so tokens with the same
 //! policies share one authorizer.
 //!
+//! The exports of other partitions are read and watched with the token, for its [`ImpliedAccess`].
+//!
 //! Unknown secrets are not cached. With ACLs disabled, every caller gets one unrestricted identity.
 
+mod partition_reader;
 mod spelling;
 
 use std::sync::Arc;
 
 use model::{
     Caller, Str,
-    acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
+    acl::{ANONYMOUS_SECRET, ImpliedAccess, Policy, TenancyInference, Token, fingerprint},
+    tenancy::DEFAULT,
 };
 use raft::{rt, watch::Registration};
 use serde::{Deserialize, Serialize};
@@ -43,6 +47,13 @@ pub(crate) struct TokenRules {
     /// Set for a joined host's token, unless `acl.enforce_host_node` is off. 0.4.0 never sends it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) host_node: Option<HostNode>,
+    /// The servers' choice, because their default policy may differ from a client agent's. It is
+    /// off for a token of `default/default`, and 0.5.0 never sends it.
+    #[serde(default, skip_serializing_if = "TenancyInference::is_off")]
+    pub(crate) inference: TenancyInference,
+    /// 0.5.0 neither sends nor reads it.
+    #[serde(default, skip_serializing_if = "ImpliedAccess::is_empty")]
+    pub(crate) implied: ImpliedAccess,
 }
 
 /// Resolves callers to their permissions, through a cache.
@@ -68,6 +79,7 @@ impl AclResolver {
         }
         let secret = match caller {
             Caller::Agent | Caller::Server => return Ok(identities.unrestricted.clone()),
+            Caller::PartitionReader(name) => return partition_reader::identity(name),
             Caller::Recovery => return Ok(identities.recovery.clone()),
             Caller::Client(secret) => secret.as_ref().map(|secret| secret.expose().as_str()),
         };
@@ -105,7 +117,7 @@ impl AclResolver {
     /// # Errors
     /// See [`Self::resolve`].
     pub(crate) fn token_rules(&self, caller: &Caller) -> Result<Option<TokenRules>, RpcError> {
-        self.resolve(caller)?;
+        let identity = self.resolve(caller)?;
         if !self.replica.gate().is_open() {
             return Err(RpcError::NoLeader);
         }
@@ -113,18 +125,24 @@ impl AclResolver {
             return Ok(None);
         };
         let key = fingerprint(secret.as_ref().map_or(ANONYMOUS_SECRET, |secret| secret.expose()));
-        self.read_rules(&key).map(|(rules, _)| Some(rules))
+        let (mut rules, _) = self.read_rules(&key)?;
+        // A token that may not read the exports must not learn their names.
+        if identity.authorizer().is_none_or(|it| it.implied().exports.is_empty()) {
+            rules.implied.exports.clear();
+        }
+        Ok(Some(rules))
     }
 
     fn load_identity(&self, secret_fingerprint: &Str) -> Result<Identity, RpcError> {
-        let (TokenRules { token, policies, index, host_node }, registration) =
+        let (TokenRules { token, policies, implied, index, host_node, inference }, registration) =
             self.read_rules(secret_fingerprint)?;
-        let authorizer = self.identities.rules.authorizer(&policies)?;
+        let authorizer = self.identities.rules.authorizer(&policies, implied)?;
         let expires_at = token
             .as_ref()
             .and_then(|token| token_deadline(token, self.replica.cluster_time().latest));
         Ok(Identity::from_token(token, authorizer, index, expires_at, registration)
             .confined_to(host_node)
+            .with_inference(inference)
             .with_rule_bytes(RuleCache::estimate_bytes(&policies)))
     }
 
@@ -137,16 +155,29 @@ impl AclResolver {
         let (found, index, registration) = self.replica.read_and_watch(|reader| {
             let token =
                 read_token(reader, secret_fingerprint).filter(|token| !token.is_expired(now))?;
-            Some((read_policies(reader, &token), token))
+            let accessor = token.accessor_id.clone();
+            let expanded =
+                reader.query(&query::TokenGetExpanded { tenancy: token.tenancy(), accessor })?;
+            let datacenter = &self.replica.options().datacenter;
+            let mut implied = query::implied_access(reader, &expanded, datacenter);
+            // The creator of a token without a host may be confined to one namespace.
+            implied.dials_services &= token.host.is_some();
+            Some((Some(token), expanded.policies, implied))
         });
         if found.is_none() && !is_anonymous {
             let is_bootstrapped = self.replica.store().acl_is_bootstrapped();
             return Err(RpcError::TokenNotFound { is_bootstrapped });
         }
-        let (policies, found) = found.unzip();
-        let (token, policies) = (found.filter(|_| !is_anonymous), policies.unwrap_or_default());
+        let (token, policies, implied) = found.unwrap_or_default();
+        let token = token.filter(|_| !is_anonymous);
         let host_node = token.as_deref().and_then(|token| self.host_node(token));
-        Ok((TokenRules { token, policies, index, host_node }, registration))
+        let inference = match &token {
+            Some(token) if &*token.partition != DEFAULT || &*token.namespace != DEFAULT => {
+                self.replica.options().acl.tenancy_inference()
+            }
+            _ => TenancyInference::Off,
+        };
+        Ok((TokenRules { token, policies, implied, index, host_node, inference }, registration))
     }
 
     /// Finds the node to which a token is confined. It needs no watch, because a host keeps its
@@ -164,13 +195,4 @@ impl AclResolver {
 
 fn read_token(reader: &Reader<'_>, secret: &Str) -> Option<Arc<Token>> {
     reader.query(&query::TokenGetSelf { fingerprint: secret.clone() })
-}
-
-fn read_policies(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
-    let expanded =
-        query::TokenGetExpanded { tenancy: token.tenancy(), accessor: token.accessor_id.clone() };
-    match reader.query(&expanded) {
-        Some(expanded) => expanded.policies,
-        None => Vec::new(),
-    }
 }

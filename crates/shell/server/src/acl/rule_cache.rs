@@ -11,7 +11,7 @@ use std::{
 use metrics::CacheSize;
 use model::{
     Str,
-    acl::{Authorizer, DefaultPolicy, Policy, Rules, fingerprint},
+    acl::{Authorizer, DefaultPolicy, ImpliedAccess, Policy, Rules, fingerprint},
 };
 use parking_lot::{Mutex, MutexGuard};
 
@@ -38,7 +38,8 @@ pub(crate) struct RuleCache {
 struct Entries {
     /// Parsed policies, keyed by [`Policy::cache_key`].
     parsed: HashMap<Str, Weak<Rules>>,
-    /// Merged rule sets, keyed by a digest of the sorted cache keys of their policies.
+    /// Merged rule sets, keyed by a digest of the sorted cache keys of their policies and of their
+    /// implied access.
     merged: HashMap<Str, MergedRules>,
     /// Number of merged rule sets that triggers the next pruning of unused entries.
     prune_at: usize,
@@ -62,7 +63,11 @@ impl RuleCache {
     ///
     /// # Errors
     /// Fails if a policy cannot be parsed: skipping it could grant what it denies.
-    pub(crate) fn authorizer(&self, policies: &[Arc<Policy>]) -> Result<Arc<Authorizer>, RpcError> {
+    pub(crate) fn authorizer(
+        &self,
+        policies: &[Arc<Policy>],
+        implied: ImpliedAccess,
+    ) -> Result<Arc<Authorizer>, RpcError> {
         let datacenter = &*self.datacenter;
         if !policies.is_empty() && !policies.iter().any(|policy| policy.applies_in(datacenter)) {
             tracing::warn!(
@@ -75,7 +80,8 @@ impl RuleCache {
             .filter(|policy| policy.applies_in(datacenter) || policy.only_restricts_in(datacenter));
         let mut keyed: Vec<_> = applying.map(|policy| (policy.cache_key(), policy)).collect();
         keyed.sort_by(|a, b| a.0.cmp(&b.0));
-        let key = fingerprint(&keyed.iter().map(|(key, _)| &**key).collect::<String>());
+        let keys: String = keyed.iter().map(|(key, _)| &**key).collect();
+        let key = fingerprint(&format!("{keys}{implied:?}"));
         let cached = self.entries().merged.get(&key).and_then(|set| set.authorizer.upgrade());
         if let Some(cached) = cached {
             return Ok(cached);
@@ -93,8 +99,8 @@ impl RuleCache {
                 parts.push(part);
             }
         }
-        let authorizer = Arc::new(Authorizer::new(rules, self.default));
-        let bytes = Self::estimate_bytes(policies);
+        let authorizer = Arc::new(Authorizer::new(rules, self.default).with_implied(implied));
+        let bytes = Self::estimate_bytes(policies) + authorizer.implied().size();
         Ok(self.entries().get_or_insert(key, authorizer, parts, bytes))
     }
 
@@ -185,7 +191,7 @@ mod tests {
 
     fn resolve(cache: &RuleCache, policies: &[&Policy]) -> Arc<Authorizer> {
         let policies: Vec<_> = policies.iter().map(|&policy| Arc::new(policy.clone())).collect();
-        cache.authorizer(&policies).unwrap()
+        cache.authorizer(&policies, ImpliedAccess::default()).unwrap()
     }
 
     fn can_write(authorizer: &Authorizer, key: &str) -> bool {

@@ -95,6 +95,8 @@ impl TokenWriter {
                     let text = "AuthMethod field is disallowed outside of login";
                     return Err(RpcError::InvalidRequest(text.to_owned()));
                 }
+                // Only a join and a login set these, but the sender of an RPC can fill any field.
+                let token = Token { host: None, by_namespace_rule: false, ..token };
                 (self.populate_new_token(request, token, ttl)?, true)
             }
             SetToken::Update { token, ttl } => (self.build_updated_token(token, ttl)?, false),
@@ -227,13 +229,22 @@ impl TokenWriter {
         })
     }
 
-    /// Returns the token that an earlier attempt of this request created.
+    /// Returns the token that an earlier attempt of this request created in `tenancy`, or through
+    /// a namespace rule of an auth method there.
     pub(super) fn created_by(
         &self,
         request: RequestId,
         tenancy: &Tenancy,
     ) -> Result<Option<Arc<Token>>, RpcError> {
-        let stored = || self.stored_token(tenancy, &uuid_from_request(request));
+        let stored = || {
+            let accessor = uuid_from_request(request);
+            let now = self.replica.cluster_time().estimate;
+            let token = self.replica.store().acl_token_by_accessor(&accessor, now);
+            let token = token.filter(|it| *it.auth_method_namespace() == *tenancy.namespace);
+            let namespace = token.ok_or_else(token_not_found)?.namespace.clone();
+            let partition = tenancy.partition.clone();
+            self.stored_token(&Tenancy { partition, namespace }, &accessor)
+        };
         self.replica.is_applied(request)?.then(stored).transpose()
     }
 

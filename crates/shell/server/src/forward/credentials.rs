@@ -20,8 +20,8 @@ impl Credentials {
     ) -> Self {
         match caller {
             Caller::Client(token) => Self { token: token.clone(), is_own_request: false },
-            // The recovery token is valid only at its own agent.
-            Caller::Recovery => Self::default(),
+            // These are valid only at their own agent.
+            Caller::Recovery | Caller::PartitionReader(_) => Self::default(),
             Caller::Agent | Caller::Server => Self { token: agent_token(), is_own_request: true },
         }
     }

@@ -226,9 +226,26 @@ impl Executor {
         &self,
         caller: &Caller,
         request: RequestId,
-        operation: Operation,
+        mut operation: Operation,
     ) -> Result<Outcome, RpcError> {
-        self.acl.require(caller, &operation.required_permissions(&self.replica.store()))?;
+        let required = operation.required_permissions(&self.replica.store());
+        if let Err(denial) = self.acl.require(caller, &required) {
+            let Operation::DiagnosePeerings(params) = operation else { return Err(denial) };
+            let params = params.for_host(&*self.acl.resolve(caller)?).ok_or(denial)?;
+            let operation = Operation::DiagnosePeerings(params);
+            let mut outcome = Box::pin(self.operations.operate(request, None, operation)).await?;
+            if let Outcome::DiagnosePeerings(diagnoses) = &mut outcome {
+                diagnoses.iter_mut().for_each(crate::DiagnosePeerings::reduce_for_host);
+            }
+            return Ok(outcome);
+        }
+        if let Operation::RemoveHost(crate::RemoveHost { is_confined, .. })
+        | Operation::InspectRemoval(crate::InspectRemoval { is_confined, .. }) = &mut operation
+        {
+            let global =
+                Permission::unnamed(Resource::Operator, Access::Write, &Tenancy::default());
+            *is_confined = self.acl.require(caller, &global).is_err();
+        }
         // Fail if the token has vanished since that check, or the certificate would lack its host.
         let needs_host =
             matches!(operation, Operation::SignLeaf(_) | Operation::DialFromGateways(_));

@@ -7,6 +7,7 @@ use model::{
     acl::{Access::Write, DefaultPolicy, Permission, Required, Resource},
     agent_ca::server_key,
     join::{JoinTokenStatus, Removal},
+    keyring::KeyringStatus,
     mesh::proxy_status::Enforcement,
     server_login::is_login_on,
     tenancy::DEFAULT,
@@ -39,6 +40,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct InspectRemoval {
     pub partition: Str,
     pub node: NodeName,
+    /// Set by the leader if the caller's authority ends at the partition.
+    #[serde(skip)]
+    pub is_confined: bool,
 }
 
 impl InspectRemoval {
@@ -62,8 +66,12 @@ impl InspectRemoval {
         let Some(removal) = state::removals::latest(&store, &self.partition, &self.node) else {
             return Ok(None);
         };
-        let (keyring, servers_behind) =
+        let (mut keyring, mut servers_behind) =
             tokio::join!(crate::keyring::status(replica, &removal.node), servers_behind(replica));
+        if self.is_confined {
+            conceal_other_partitions(replica, removal, &mut keyring);
+            servers_behind = servers_behind.iter().map(|it| label(removal, DEFAULT, it)).collect();
+        }
         let tokens = store.query(&JoinTokenList { partition: removal.partition.clone() });
         let active = tokens.into_iter().filter(|token| {
             token.status(replica.now()) == JoinTokenStatus::Active
@@ -113,6 +121,18 @@ fn label(removal: &Removal, partition: &str, name: &str) -> Str {
         format!("{name} in the partition {partition}").into()
     } else {
         "one in another partition".into()
+    }
+}
+
+fn conceal_other_partitions(replica: &Replica, removal: &Removal, keyring: &mut KeyringStatus) {
+    let members = replica.options().links.gossip.members().borrow().clone();
+    let KeyringStatus { pending, offline, exposed, locked_out, .. } = keyring;
+    for names in [pending, offline, exposed, locked_out] {
+        let conceal = |name: &Str| {
+            label(removal, members.get(name).map_or(DEFAULT, |it| it.partition()), name)
+        };
+        let concealed: BTreeSet<Str> = names.iter().map(conceal).collect();
+        *names = concealed.into_iter().collect();
     }
 }
 

@@ -4,6 +4,7 @@ use model::{
     NodeName, Secret, Str, Tenancy,
     acl::{Access::Write, NodeIdentity, Permission, Required, Resource, fingerprint},
     join::{HostToken, JoinError, JoinedHost, RemovalKind, TokenPurpose, Workloads},
+    tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
 use state::{Command, HostServiceChange, REMOVALS_VERSION, RequestId, host_services};
@@ -54,7 +55,10 @@ impl ChangeOwnHost {
             OwnHostChange::Leave => {
                 require_upgrade(replica)?;
                 let kind = RemovalKind::Left;
-                let removal = RemoveHost { partition, node, kind, ..RemoveHost::default() };
+                // A partition's administrator can create any number of hosts without a claim.
+                let is_confined = host.claim.is_none() && &*partition != DEFAULT;
+                let removal =
+                    RemoveHost { partition, node, kind, is_confined, ..RemoveHost::default() };
                 let plan = RemoveHost { dry_run: true, ..removal.clone() };
                 if plan.run(replica, autopilot, request).await?.has_ca_key {
                     return Err(invalid_request("a server needs an operator's token to leave"));

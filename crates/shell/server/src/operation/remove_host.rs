@@ -3,7 +3,7 @@
 use model::{
     NodeName, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
-    join::{HostRemoval, RemovalChange, RemovalKind, RemovalOrder, Unrecorded},
+    join::{HostRemoval, NameOwner, Removal, RemovalChange, RemovalKind, RemovalOrder, Unrecorded},
     tenancy::DEFAULT,
 };
 use raft::ServerInfo;
@@ -26,6 +26,9 @@ pub struct RemoveHost {
     /// The node ID that gossip had for the host, if the sender has since pruned that member.
     #[serde(default)]
     pub node_id: Str,
+    /// Set by the leader if the caller's authority ends at the partition.
+    #[serde(skip)]
+    pub is_confined: bool,
 }
 
 impl RemoveHost {
@@ -63,12 +66,15 @@ impl RemoveHost {
         let mut removal = state::join::plan_removal(&store, partition, node);
         removal.has_ca_key |= !servers.is_empty() && state::query::agent_ca(&store).is_some();
         removal.found |= !servers.is_empty() || removal.has_ca_key;
-        let is_confined = replica.options().acl.enforces_host_node;
-        removal.strays = state::hosts::strays(&store, partition, node, is_confined);
-        removal.raised =
-            removals::latest(&store, partition, node).is_some_and(|it| it.kind < self.kind);
+        let enforces_node = replica.options().acl.enforces_host_node;
+        removal.strays = state::hosts::strays(&store, partition, node, enforces_node);
+        removal.raised = removals::latest(&store, partition, node)
+            .is_some_and(|it| removals::raises(&order, it));
         let planned =
             removals::plan(&store, &order, replica.cluster_time().estimate).filter(|_| has_records);
+        if order.is_confined {
+            confine(&store, &order, planned.is_some(), &mut removal)?;
+        }
         if removal.found && !has_records {
             removal.unrecorded = Some(Unrecorded::ApplyVersion);
         }
@@ -77,8 +83,14 @@ impl RemoveHost {
         }
         if self.dry_run {
             let earlier = removals::latest(&store, partition, node);
-            let earlier =
-                earlier.map(|it| it.raised_to(self.kind, replica.cluster_time().estimate));
+            let now = replica.cluster_time().estimate;
+            let earlier = earlier.map(|it| {
+                if removal.raised {
+                    Removal { is_confined: order.is_confined, ..it.raised_to(self.kind, now) }
+                } else {
+                    it.clone()
+                }
+            });
             removal.record = planned.or(earlier).map(Box::new);
             return Ok(removal);
         }
@@ -147,6 +159,41 @@ impl RemoveHost {
             kind: self.kind,
             node_id: node_id.unwrap_or_default().into(),
             raft_ids: servers.iter().map(|server| server.raft_id).collect(),
+            is_confined: self.is_confined && removals::can_confine(&store),
         }
     }
+}
+
+/// Rejects a confined order unless it names a current or former client host of its partition, and
+/// limits `removal` to what the order does. The error is the same whatever else has the name.
+fn confine(
+    store: &Store,
+    order: &RemovalOrder,
+    is_current: bool,
+    removal: &mut HostRemoval,
+) -> Result<(), RpcError> {
+    let RemovalOrder { partition, node, kind, .. } = order;
+    if !is_current {
+        let earlier = removals::latest(store, partition, node);
+        let is_repeat = earlier.is_some_and(|it| removals::may_repeat(order, it))
+            && state::join::host(store, partition, node).is_none();
+        if !is_repeat {
+            return Err(RpcError::PermissionDenied(format!(
+                "Permission denied: no client host of this name has joined the partition \
+                 {partition:?} with a join token; see `consul cluster hosts`, or use a token with \
+                 operator:write in the default partition"
+            )));
+        }
+        removal.found = false;
+        removal.deleted_tokens.clear();
+    } else if *kind != RemovalKind::Left && !removals::has_confined_capacity(store, partition) {
+        // Keep the host, because no later removal could deny its certificates without its row.
+        return Err(RpcError::PermissionDenied(format!(
+            "Permission denied: the partition {partition:?} has reached its limit of denied hosts; \
+             use a token with operator:write in the default partition"
+        )));
+    }
+    // Any other holder of the name is in another partition.
+    removal.name_held_by = removal.name_held_by.filter(|it| *it == NameOwner::NodeIdentity);
+    Ok(())
 }

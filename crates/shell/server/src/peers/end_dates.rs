@@ -85,7 +85,7 @@ fn warn(peerings: &PeeringManager, warned: &mut BTreeSet<(Str, &'static str)>) {
                 warn,
                 %partition,
                 "the peering with {name} ends at {end}; to extend it, run `consul peering terms \
-                 set -name {name} -ends DATE`"
+                 set -name {name} -ends DATE -partition {partition}`"
             );
         }
         let link = peerings.streams.record(id).and_then(|record| record.link);

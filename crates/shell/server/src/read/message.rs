@@ -111,6 +111,12 @@ pub(crate) struct ClusterView {
     /// The value is `true` if the partition is marked for deletion.
     pub(crate) partitions: BTreeMap<Str, bool>,
     pub(crate) namespaces: BTreeSet<Str>,
+    /// The create index of each of `namespaces` that is not being deleted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) create_indexes: BTreeMap<Str, u64>,
+    /// The history and the index of `create_indexes`. A server of an earlier release sends `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) observed_at: Option<(Str, u64)>,
     /// `true` if the server denies calls that match no intention. A server of an earlier release
     /// sends `None`, and the client agent then keeps the last value that it knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -396,6 +396,22 @@ async fn follows_partitions_and_namespaces() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn server_observes_no_tenancy_until_it_has_caught_up() {
+    let (mut cluster, client) = start().await;
+    let history = |it: &ClusterClient| it.tenancy_version(&Tenancy::default()).map(|it| it.history);
+    cluster.isolate(3);
+    cluster.add_server(3, |_| {}).await;
+    let added = cluster.client(3);
+    assert_eq!(history(&added), None);
+    cluster.network.heal();
+    let seen = wait_for("the history", || history(&added)).await;
+    client.refresh_tenancies().await;
+    assert_eq!(history(&client), Some(seen));
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn enforces_the_rate_limit_and_the_timeout() {
     let (cluster, client) = start().await;
     client.reload_limits(RpcLimits { rate: Some(0.1), max_burst: 2, timeout: SECOND });

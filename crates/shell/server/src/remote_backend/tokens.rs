@@ -104,6 +104,8 @@ struct State {
     used_at: Instant,
     /// Time at which a server last confirmed the rules.
     confirmed_at: Instant,
+    /// Value of [`Upstream::replies`] at the last failure.
+    replies_at_failure: u64,
     is_wanted: bool,
     /// Set if an ACL write may have overtaken the last attempt.
     is_overtaken: bool,
@@ -174,8 +176,11 @@ impl Tokens {
             let mut state = token.state.lock();
             state.used_at = rt::now();
             let is_async = self.down_policy == DownPolicy::AsyncCache && state.version.is_some();
+            // The down policy ends with the outage, even during the pause after a failure.
+            let has_recovered = state.outcome.as_ref().is_ok_and(|it| it.is_unresolved())
+                && state.replies_at_failure != self.upstream.replies();
             // A rejection is not reused, because the token may have been created since.
-            state.outcome.is_ok() && (rt::now() < state.fresh_until || is_async)
+            state.outcome.is_ok() && !has_recovered && (rt::now() < state.fresh_until || is_async)
         };
         if is_usable {
             return self.upstream.metrics.count("acl.token.cache_hit");
@@ -268,6 +273,7 @@ impl Tokens {
             fresh_until: now,
             used_at: now,
             confirmed_at: now,
+            replies_at_failure: 0,
             is_wanted: false,
             is_overtaken: false,
             attempts: (0, 0),
@@ -339,6 +345,7 @@ impl Tokens {
         // Without servers an attempt fails at once, and the first after a join must not be skipped.
         let pause = if *error == RpcError::NoServers { Duration::ZERO } else { RETRY_PAUSE };
         state.fresh_until = rt::now() + pause;
+        state.replies_at_failure = self.upstream.replies();
         let default = match (self.down_policy, &state.outcome, state.version) {
             (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Ok(_), _)
             | (_, Ok(_), None)
@@ -350,11 +357,13 @@ impl Tokens {
         failures::notice!(warn, %error, policy = ?default, "cannot resolve a token; applying acl.down_policy");
         let authorizer = Arc::new(Authorizer::new(Rules::default(), default));
         let identity = Identity::from_token(None, authorizer, 0, None, self.watchers.register(&[]));
-        state.replace(Ok(Arc::new(identity.into_unresolved())), None);
+        let last_resolved = state.outcome.as_ref().ok().cloned();
+        state.replace(Ok(Arc::new(identity.into_unresolved(last_resolved))), None);
     }
 
     fn compile(&self, rules: Option<TokenRules>) -> Result<Arc<Identity>, RpcError> {
-        let Some(TokenRules { token, policies, index, host_node }) = rules else {
+        let Some(TokenRules { token, policies, implied, index, host_node, inference }) = rules
+        else {
             // With ACLs disabled on the servers, no token can be verified.
             return Err(RpcError::PermissionDenied(
                 "ACL support disabled: ACLs are enabled on this agent but not on the servers; use \
@@ -362,13 +371,15 @@ impl Tokens {
                     .into(),
             ));
         };
-        let authorizer = self.rules.authorizer(&policies)?;
+        let authorizer = self.rules.authorizer(&policies, implied)?;
         let expires_at =
             token.as_ref().and_then(|token| token_deadline(token, self.upstream.now()));
         let registration = self.watchers.register(&[]);
         let identity = Identity::from_token(token, authorizer, index, expires_at, registration);
         let rule_bytes = RuleCache::estimate_bytes(&policies);
-        Ok(Arc::new(identity.confined_to(host_node).with_rule_bytes(rule_bytes)))
+        Ok(Arc::new(
+            identity.confined_to(host_node).with_inference(inference).with_rule_bytes(rule_bytes),
+        ))
     }
 }
 
@@ -382,14 +393,14 @@ impl Cached for Arc<CachedToken> {
         let secret_bytes = self.secret.as_ref().map_or(0, |secret| secret.expose().len());
         let identity_bytes = state.outcome.as_ref().map_or(0, |identity| identity.size());
         let bytes = ENTRY_BYTES + secret_bytes + identity_bytes;
-        Charge { bytes, is_empty: state.version.is_none() }
+        Charge { bytes, is_empty: !state.has_rules() }
     }
 
     fn usage(&self) -> Usage {
         let state = self.state.lock();
         if Self::strong_count(self) > 1 || state.is_held() {
             Usage::InUse
-        } else if state.version.is_some() || self.retains_rejection && state.is_rejected() {
+        } else if state.has_rules() || self.retains_rejection && state.is_rejected() {
             Usage::Retained
         } else {
             Usage::Idle
@@ -403,6 +414,11 @@ impl State {
         self.outcome.as_ref().is_ok_and(|identity| Arc::strong_count(identity) > 1)
     }
 
+    /// Returns `true` if the entry holds a server's rules, even if the down policy overrides them.
+    fn has_rules(&self) -> bool {
+        self.outcome.as_ref().is_ok_and(|it| !it.last_resolved().is_unresolved())
+    }
+
     const fn is_rejected(&self) -> bool {
         matches!(self.outcome, Err(RpcError::TokenNotFound { .. }))
     }
@@ -413,7 +429,7 @@ impl State {
         let unused_for = self.confirmed_at.saturating_duration_since(self.used_at);
         let interval = unused_for.clamp(IDLE_TTL, MAX_RECHECK_INTERVAL);
         let due_at = self.confirmed_at.max(self.used_at) + interval;
-        self.version.is_some() && now >= due_at.max(self.fresh_until)
+        self.has_rules() && now >= due_at.max(self.fresh_until)
     }
 
     fn replace(&mut self, outcome: Result<Arc<Identity>, RpcError>, version: Option<Version>) {

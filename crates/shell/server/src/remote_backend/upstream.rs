@@ -6,7 +6,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering::Relaxed},
+        atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -52,6 +52,7 @@ pub(super) struct Upstream {
     clock_offset: AtomicI64,
     /// One permit, so that slow writes share a ping.
     pings: Semaphore,
+    replies: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -90,7 +91,13 @@ impl Upstream {
             limiter: Mutex::new(Limiter::new(options.limits)),
             clock_offset: AtomicI64::new(0),
             pings: Semaphore::new(1),
+            replies: AtomicU64::new(0),
         }
+    }
+
+    /// Returns the number of successful replies so far.
+    pub(super) fn replies(&self) -> u64 {
+        self.replies.load(Relaxed)
     }
 
     pub(super) fn target(&self, caller: &Caller, subject: Subject) -> Target {
@@ -202,7 +209,10 @@ impl Upstream {
             };
             tokio::select! {
                 biased;
-                result = &mut request => return result,
+                result = &mut request => {
+                    self.replies.fetch_add(u64::from(result.is_ok()), Relaxed);
+                    return result;
+                }
                 () = ping => {}
             }
         }
@@ -329,6 +339,7 @@ impl Upstream {
             meta.covers = meta.covers.max(sent.seen.min(meta.applied));
         }
         self.clock_offset.store(meta.now.0.saturating_sub(local_time().0), Relaxed);
+        self.replies.fetch_add(1, Relaxed);
         Ok(Fetched { meta, body, delta, epoch })
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use model::{Tenancy, tenancy::DEFAULT};
+use model::{Tenancy, tenancy::DEFAULT, tenancy_version::TenancyVersion};
 use parking_lot::Mutex;
 use raft::rt::{self, channel::watch};
 use state::ApplyError;
@@ -89,6 +89,14 @@ impl View {
             || self
                 .with(|view| view.namespaces.contains(&namespace_digest(tenancy)))
                 .unwrap_or(true)
+    }
+
+    pub(super) fn tenancy_version(&self, tenancy: &Tenancy) -> Option<TenancyVersion> {
+        self.with(|view| {
+            let (history, index) = view.observed_at.clone()?;
+            let create_index = view.create_indexes.get(&namespace_digest(tenancy)).copied();
+            Some(TenancyVersion { history, index, create_index })
+        })?
     }
 
     pub(super) fn require_partition(&self, partition: &str) -> Result<(), ApplyError> {

@@ -1,5 +1,9 @@
 //! Permission checks against a token's merged rules.
 
+mod implied;
+
+pub use implied::ImpliedAccess;
+
 use super::{
     Access, Level, Names, Permission, Resource,
     rules::{Block, Rules, is_all_namespaces},
@@ -25,13 +29,14 @@ pub struct Authorizer {
     /// rules. These blocks are consulted only for denials.
     restrictions: Vec<(TenancyPattern, Block)>,
     default: DefaultPolicy,
+    implied: ImpliedAccess,
 }
 
 impl Authorizer {
     /// Creates an authorizer that falls back to `default` where no rule matches.
     pub fn new(rules: Rules, default: DefaultPolicy) -> Self {
         let [blocks, restrictions] = rules.into_blocks();
-        Self { blocks, restrictions, default }
+        Self { blocks, restrictions, implied: ImpliedAccess::default(), default }
     }
 
     /// Returns the authorizer for an agent recovery token. It grants `agent:write` on `node` and
@@ -44,16 +49,18 @@ impl Authorizer {
         Self {
             blocks: vec![(TenancyPattern::wildcard(), block)],
             restrictions: Vec::new(),
+            implied: ImpliedAccess::default(),
             default: DefaultPolicy::Deny,
         }
     }
 
-    /// Returns `true` if the permission is granted by a rule or the default policy.
+    /// Returns `true` if the permission is granted by a rule, the default policy or implied access.
     pub fn allows(&self, permission: &Permission) -> bool {
         self.decide(permission).unwrap_or_else(|| {
             // The default policy `allow` never grants access to ACLs, because ACL access exposes
             // token secrets.
             self.default == DefaultPolicy::Allow && permission.resource != Resource::Acl
+                || self.implied.grants(permission)
         })
     }
 
@@ -64,12 +71,14 @@ impl Authorizer {
         denial.or_else(|| decide(&self.blocks, permission))
     }
 
-    /// Returns `true` if a rule block names exactly this partition and, if given, namespace. A
-    /// token with such rules is allowed to see that the partition or namespace exists.
+    /// Returns `true` if a rule block covers this partition and, if given, namespace. A token with
+    /// such rules is allowed to see that the partition or namespace exists. A prefix block that
+    /// only denies does not count, because it would reveal the names that it is meant to protect.
     pub fn has_rules_for(&self, partition: &str, namespace: Option<&str>) -> bool {
-        self.blocks
-            .iter()
-            .any(|(tenancy_pattern, _)| tenancy_pattern.is_exact_match(partition, namespace))
+        self.blocks.iter().any(|(pattern, block)| {
+            pattern.is_exact_match(partition, namespace)
+                || (pattern.covers(partition, namespace) && block.has_grant())
+        })
     }
 
     /// Returns `true` if the node is readable. Imported nodes are not checked by name: they require

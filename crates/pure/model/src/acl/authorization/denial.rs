@@ -3,7 +3,11 @@
 use std::fmt;
 
 use super::{Access, Names, Permission, Resource};
-use crate::error_phrase::{ANONYMOUS_LACKS_PERMISSION, LACKS_PERMISSION};
+use crate::{
+    Tenancy,
+    error_phrase::{ANONYMOUS_LACKS_PERMISSION, LACKS_PERMISSION},
+    tenancy::{ALL_NAMESPACES, DEFAULT},
+};
 
 /// Accessor ID of the anonymous token.
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
@@ -13,14 +17,27 @@ pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 pub enum MissingPermission {
     /// The token lacks the given permission.
     Permission(Permission),
+    /// The denial names only the tenancy of the missing permission.
+    Concealed(Tenancy),
     /// The denial does not name the missing permission.
     Unnamed,
 }
 
 impl MissingPermission {
+    pub(super) fn concealed(self) -> Self {
+        match self {
+            Self::Permission(permission) => Self::Concealed(permission.tenancy),
+            other => other,
+        }
+    }
+
     /// Formats the error message for the token with this accessor ID.
     pub fn message(&self, accessor: &str) -> String {
-        let Self::Permission(permission) = self else { return "Permission denied".to_owned() };
+        let permission = match self {
+            Self::Permission(it) => format!("{it}{}", tenancy_suffix(&it.tenancy)),
+            Self::Concealed(it) => return format!("Permission denied{}", tenancy_suffix(it)),
+            Self::Unnamed => return "Permission denied".to_owned(),
+        };
         match accessor {
             ANONYMOUS => format!(
                 "Permission denied: {ANONYMOUS_LACKS_PERMISSION} {permission}. The anonymous token is used implicitly when a request does not specify a token."
@@ -30,6 +47,14 @@ impl MissingPermission {
             ),
         }
     }
+}
+
+/// Names the tenancy, unless a cluster without partitions and namespaces can produce the denial.
+fn tenancy_suffix(Tenancy { partition, namespace }: &Tenancy) -> String {
+    if matches!((&**partition, &**namespace), ("" | DEFAULT, "" | DEFAULT | ALL_NAMESPACES)) {
+        return String::new();
+    }
+    format!(" in partition {partition:?} in namespace {namespace:?}")
 }
 
 /// Formats as in `'service:read' on "web"`.

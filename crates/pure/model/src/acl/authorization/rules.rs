@@ -95,6 +95,11 @@ impl Rules {
             .map(|parsed| Self::from_statements(&parsed.statements))
     }
 
+    /// Returns `true` if the text of a policy in `tenancy` has a block for other namespaces.
+    pub fn cover_other_tenancies(text: &str, tenancy: &Tenancy) -> bool {
+        text::parse_policy(text, tenancy, Dialect::Native).is_ok_and(|it| it.has_other_tenancies)
+    }
+
     fn from_statements(statements: &[Statement]) -> Self {
         let mut rules = Self::default();
         let mut restricting = Self::default();
@@ -201,6 +206,12 @@ impl Block {
         } else {
             self.labels_mut(resource).add(*is_prefix, text, setting.level)
         }
+    }
+
+    /// Returns `true` if a rule of this finalized block grants some access.
+    pub(super) fn has_grant(&self) -> bool {
+        let named = self.named.values().flat_map(LabelRules::rules).map(|(.., level)| level);
+        self.unnamed.values().copied().chain(named).any(|level| level != Level::Deny)
     }
 
     /// Returns only the deny rules.

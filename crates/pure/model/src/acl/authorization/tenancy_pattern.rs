@@ -53,6 +53,11 @@ impl TenancyPattern {
         self.partition.matches(name)
     }
 
+    /// Returns `true` if the pattern matches `partition` and, if given, `namespace`.
+    pub(super) fn covers(&self, partition: &str, namespace: Option<&str>) -> bool {
+        self.partition.matches(partition) && namespace.is_none_or(|it| self.namespace.matches(it))
+    }
+
     /// Returns `true` if the pattern is an exact match for `partition` and, if given, `namespace`.
     pub(super) fn is_exact_match(&self, partition: &str, namespace: Option<&str>) -> bool {
         let is_exact = |pattern: &Pattern, name: &str| matches!(pattern, Pattern::Exact(exact) if **exact == *name);

@@ -300,6 +300,40 @@ fn namespaced_policy_applies_only_to_its_namespace() {
     }
 }
 
+#[test]
+fn policy_in_a_default_namespace_covers_only_its_partition() {
+    let finance = Tenancy::of_partition("finance");
+    let all = r#"namespace_prefix "" { acl = "write" }"#;
+    for text in [all.to_owned(), format!("partition \"finance\" {{ {all} }}")] {
+        let rules = Rules::parse_in(&text, &finance).unwrap();
+        let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
+        let allows = |partition: &str| {
+            let tenancy = Tenancy { partition: partition.into(), namespace: "billing".into() };
+            authorizer.allows(&Permission { tenancy, ..parse_permission("acl:write") })
+        };
+        assert_eq!(["finance", "finance-eu", "default"].map(allows), [true, false, false]);
+    }
+    for block in [r#"partition "default""#, r#"partition_prefix "finance""#] {
+        let error = Rules::load(&format!("{block} {{ {all} }}"), &finance).unwrap_err().to_string();
+        assert!(error.contains(block) && error.ends_with("in default/default"), "{error}");
+    }
+    let billing = Tenancy { namespace: "billing".into(), ..finance };
+    assert!(Rules::load(all, &billing).unwrap_err().to_string().ends_with("in finance/default"));
+}
+
+#[test]
+fn prefix_block_reveals_the_tenancies_in_which_it_grants_access() {
+    let sees = |level: &str, partition: &str, namespace: Option<&str>| {
+        let rule = format!(r#"service "api" {{ policy = "{level}" }}"#);
+        let text = format!(r#"partition_prefix "fin" {{ namespace_prefix "bill" {{ {rule} }} }}"#);
+        let authorizer = Authorizer::new(Rules::parse(&text).unwrap(), DefaultPolicy::Deny);
+        authorizer.has_rules_for(partition, namespace)
+    };
+    assert!(sees("read", "finance", None) && sees("read", "finance", Some("billing")));
+    assert!(!sees("read", "hr", None) && !sees("read", "finance", Some("audit")));
+    assert!(!sees("deny", "finance", None) && !sees("deny", "finance", Some("billing")));
+}
+
 /// Covers acl/A-28 in `tests/inventory/acl.md`.
 #[test]
 fn denial_messages_match_consul() {

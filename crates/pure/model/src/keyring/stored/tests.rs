@@ -37,6 +37,19 @@ fn state(keyring: &StoredKeyring, name: &str) -> RotationState {
 }
 
 #[test]
+fn confined_removals_share_one_rotation_an_hour_and_displace_no_member() {
+    let mut keyring = rotate(&remove(&managed(), "a", false), 0);
+    for number in 0..=MAX_REMOVED_MEMBERS {
+        let name = NodeName::from(format!("t{number}").as_str());
+        keyring = keyring.without_confined_host(&"team".into(), &name, "id");
+        assert_eq!(keyring.state_of(&name, &[]), RotationState::Scheduled);
+    }
+    assert!(keyring.lists(DEFAULT, "a", "id"));
+    assert_eq!(step(&keyring, at(3_599)), None);
+    assert_eq!(state(&rotate(&keyring, 3_600), "t99"), RotationState::Retired);
+}
+
+#[test]
 fn removal_during_a_rotation_gets_the_next_one() {
     assert_eq!(step(&managed(), at(0)), None);
     let installed = step(&remove(&managed(), "a", false), at(0)).unwrap();

@@ -55,7 +55,8 @@ pub(super) fn delete_auth_method(
     let tokens: Vec<Key> = tx
         .store
         .acl_tokens
-        .range(&acl_prefix(tenancy))
+        .range(&acl_prefix(&Tenancy::all_namespaces(&tenancy.partition)))
+        .filter(|(_, token)| *token.value.auth_method_namespace() == *tenancy.namespace)
         .filter(|(_, token)| token.value.auth_method.eq_ignore_ascii_case(&method.name))
         .map(|(key, _)| key.clone())
         .collect();

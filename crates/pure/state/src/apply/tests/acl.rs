@@ -45,6 +45,43 @@ fn put_token(store: &mut Store, token: Token) -> Result<(), String> {
     apply_acl(store, AclCommand::TokenPut { token, create: true })
 }
 
+#[test]
+fn new_namespace_gets_its_management_policy_once() {
+    let mut store = Store::default();
+    let policies_after_put = |store: &mut Store, name: &str| {
+        apply(store, tenancies::namespace_put("default", name));
+        store.query(&query::PolicyList { tenancy: tenancies::tenancy("default", name) })
+    };
+    apply(&mut store, Command::RaiseApplyVersion { version: 9 });
+    assert!(policies_after_put(&mut store, "old").is_empty());
+    apply(&mut store, Command::RaiseApplyVersion { version: 10 });
+    assert!(policies_after_put(&mut store, "old").is_empty());
+    let policy = policies_after_put(&mut store, "new").remove(0);
+    assert!(policy.is_namespace_management() && model::acl::is_uuid(&policy.id));
+    assert!(policy.warnings().is_empty());
+    assert_ne!(policies_after_put(&mut store, "other")[0].id, policy.id);
+    let delete = AclCommand::PolicyDelete { tenancy: policy.tenancy(), id: policy.id.clone() };
+    apply_acl(&mut store, delete).unwrap();
+    assert!(policies_after_put(&mut store, "new").is_empty());
+}
+
+#[test]
+fn objects_that_span_a_partition_wait_for_every_server() {
+    for (partition, rules, since) in [
+        ("finance", r#"namespace_prefix "" { acl = "read" }"#, 10),
+        ("finance", r#"namespace "billing" {}"#, 10),
+        ("finance", r#"namespace "default" { acl = "read" }"#, 4),
+        ("default", r#"namespace_prefix "" { acl = "read" }"#, 4),
+    ] {
+        let policy = policy("1", "p", rules).with_tenancy(&Tenancy::of_partition(partition));
+        let command = Command::Acl(AclCommand::PolicyPut { policy, create: true });
+        assert_eq!(command.since(), since, "{partition}: {rules}");
+    }
+    let method = r#"{"Name": "m", "Type": "jwt", "NamespaceRules": [{"BindNamespace": "a"}]}"#;
+    let method = AclCommand::AuthMethodPut(serde_json::from_str(method).unwrap());
+    assert_eq!(Command::Acl(method).since(), 10);
+}
+
 fn tokens(store: &Store) -> Vec<Arc<Token>> {
     let query = query::TokenList { tenancy: Tenancy::default(), filter: TokenFilter::default() };
     store.query(&query)

@@ -101,6 +101,7 @@ fn remove(store: &mut Store, name: &str, kind: RemovalKind) -> Reply {
         kind,
         node_id: "".into(),
         raft_ids: Default::default(),
+        is_confined: false,
     };
     apply(store, Command::Removal(RemovalChange::Remove(order))).reply
 }
@@ -379,6 +380,47 @@ fn full_table_evicts_ended_denials_and_then_leaves_but_no_forced_removal() {
         let is_recorded = removals::latest(&store, "default", &name).is_some();
         assert_eq!((has(&store, 1), has(&store, 2), is_recorded), expected, "{name}");
         assert_eq!((removals::all(&store).count(), marks(&store, number).len()), (MAX_REMOVALS, 0));
+    }
+}
+
+#[test]
+fn operator_ends_the_connections_that_outlast_a_confined_denial() {
+    let mut store = cluster(10);
+    join_host(&mut store, "a", 1);
+    remove(&mut store, "a", RemovalKind::Removed);
+    let record = removals::all(&store).next().unwrap().clone();
+    let ended = Removal { is_confined: true, is_denied: false, ..record };
+    store.removals.put(1, removal_key(&ended), ended);
+    remove(&mut store, "a", RemovalKind::Removed);
+    assert!(denials(&store).iter().any(|it| it.drains));
+}
+
+#[test]
+fn confined_removal_displaces_only_records_of_its_partition() {
+    let share = removals::MAX_CONFINED_RECORDS;
+    for (owner, count, is_denied, is_recorded) in [
+        ("other", MAX_REMOVALS, false, false),
+        ("default", share, true, false),
+        ("default", share, false, true),
+    ] {
+        let mut store = cluster(10);
+        join_host(&mut store, "model", 0);
+        remove(&mut store, "model", RemovalKind::Removed);
+        let model = removals::all(&store).next().unwrap().clone();
+        for number in 1..count {
+            let host = HostId(number as u64);
+            let record = Removal { host, partition: owner.into(), is_denied, ..model.clone() };
+            store.removals.put(1, removal_key(&record), record);
+        }
+        assert_eq!(removals::has_confined_capacity(&store, "default"), is_recorded);
+        join_host(&mut store, "a", 1);
+        let leave = json!({"Removal": {"Remove": {
+            "partition": "default", "node": "a", "kind": "left", "node_id": "", "raft_ids": [],
+            "is_confined": true,
+        }}});
+        apply(&mut store, serde_json::from_value(leave).unwrap());
+        assert_eq!(removals::latest(&store, "default", "a").is_some(), is_recorded, "{owner}");
+        assert_eq!((removals::all(&store).count(), marks(&store, 1).len()), (count, 0));
     }
 }
 

@@ -73,12 +73,17 @@ fn failing_peering_breaks_the_call_only_without_imports() {
 
 #[test]
 fn dns_token_is_broken_only_if_the_call_needs_dns() {
-    let evaluate = |access, is_required| dns::token(&target("", "api"), "n", access, is_required);
+    let evaluate =
+        |access, is_required| dns::token(&target("", "api"), "n", "team", access, is_required);
     let denied = evaluate(DnsAccess::Unset, true);
     assert!(denied.is_broken() && denied.summary.contains("NXDOMAIN"), "{denied:?}");
     assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -)"));
     // Without this condition, a failure to create the token would clear the agent's.
-    assert!(denied.commands[0].contains("builtin/dns) && printf"), "{:?}", denied.commands);
+    assert!(
+        denied.commands[0].contains("builtin/dns -partition=team) && printf"),
+        "{:?}",
+        denied.commands
+    );
     let restricted = evaluate(DnsAccess::Denied, true);
     assert!(restricted.is_broken() && restricted.commands.is_empty(), "{restricted:?}");
     assert_eq!(evaluate(DnsAccess::UnknownToken, false).status, Status::Warning);

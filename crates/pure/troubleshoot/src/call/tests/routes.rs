@@ -57,7 +57,8 @@ fn names_omitted_peer_whichever_way_the_destination_is_written() {
     assert_eq!(unusable(&cluster, &among(imported)), Verdict::Final(by_peer.clone()));
     let entry =
         r#"{"Kind":"service-resolver","Name":"api","Redirect":{"Service":"api","Peer":"east"}}"#;
-    let command = format!("printf %s '{entry}' | consul config write -cas -modify-index=0 -");
+    let write = "consul config write -partition=default -namespace=default";
+    let command = format!("printf %s '{entry}' | {write} -cas -modify-index=0 -");
     assert_eq!(by_peer.commands, [command]);
 }
 
@@ -95,7 +96,7 @@ fn tells_apart_the_reasons_for_a_missing_upstream() {
     ]));
     let names = nearby(&["billing", "cache", "web"], &[]);
     let cases = [
-        (target("east", "api"), "upstream.other-target", "peer:west/api"),
+        (target("east", "api"), "upstream.other-target", "peer:west/default/api"),
         (target("", "billing"), "upstream.missing", "biling may be a misspelling"),
         (target("east", "db"), "upstream.missing", r#"destination_peer = "east""#),
         (target("", "cache"), "upstream.no-listener", "local_bind_port"),
@@ -114,7 +115,10 @@ fn destination_typed_without_its_peer_is_no_alarm() {
     let cluster = Cluster::with_upstreams(&json!([upstream]));
     let finding = missing(&cluster, target("", "api"), &nearby(&["web"], &["east"]));
     assert_eq!(finding.status, Status::Unknown);
-    assert_eq!(finding.commands, ["consul troubleshoot call web peer:east/api"]);
+    assert_eq!(
+        finding.commands,
+        ["consul troubleshoot call default/default/web peer:east/default/api"]
+    );
 }
 
 #[test]

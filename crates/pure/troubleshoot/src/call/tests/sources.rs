@@ -133,7 +133,7 @@ fn network_of_another_machine_is_unknown() {
     request.source.tenancy.namespace = "shop".into();
     let finding = ELSEWHERE.untested(&request, [&*node], &[]).unwrap();
     assert_eq!(finding.status, Status::Unknown);
-    let command = "consul troubleshoot call -node=node-1 shop/web peer:east/default/api";
+    let command = "consul troubleshoot call -node=node-1 default/shop/web peer:east/default/api";
     assert_eq!(finding.commands, [command]);
 
     let synthetic =

@@ -277,7 +277,10 @@ fn pair_has_the_cause_that_a_trace_finds() {
     assert_eq!(east.only_finding(), None);
     east.2[0].1.recent.calls += 1;
     let finding = east.only_finding().unwrap();
-    assert_eq!(finding.commands, ["consul intention create -replace web api"]);
+    assert_eq!(
+        finding.commands,
+        ["consul intention create -replace default/default/web default/default/api"]
+    );
 }
 
 #[test]

@@ -8,7 +8,7 @@ use state::{Store, query};
 use syntax::shell::quoted;
 
 use super::{MAX_NAMES, Report, ReportContext};
-use crate::commands::tenancy_flag;
+use crate::commands::consul_tenancy_flag;
 
 /// Returns a `consul peering` command for one of this cluster's peerings.
 pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -> String {
@@ -20,7 +20,7 @@ pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -
 ///
 /// If there are several partitions, even the default partition is named explicitly. Without the
 /// flag, the environment or the ACL token would select the partition.
-pub(in crate::peerings) fn partition_flag(store: &Store, partition: &str) -> String {
+fn partition_flag(store: &Store, partition: &str) -> String {
     if store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
         String::new()
     } else {
@@ -39,7 +39,7 @@ impl ReportContext<'_> {
     /// name for this cluster is unknown. The default partition is omitted, because the peer may not
     /// support partitions.
     pub(in crate::peerings) fn remote_command(&self, verb: &str) -> String {
-        format!("consul peering {verb}{}", tenancy_flag("partition", self.remote_partition))
+        format!("consul peering {verb}{}", consul_tenancy_flag("partition", self.remote_partition))
     }
 
     /// Returns the command with which the peer's operator sees the checks that fail.

@@ -468,3 +468,27 @@ fn prints_maintenance_reason() {
     fixture.register_on(&node(), &service("web"), &[maintenance]);
     assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("new disks"));
 }
+
+#[test]
+fn current_calls_verify_the_only_address_of_an_import() {
+    let mut fixture = Fixture::new();
+    fixture.import_sidecar("10.8.0.1", "");
+    fixture.register_sidecar("envoy", "", "passing");
+    let end = |peer: &str| Some(FlowEnd::new(&peer.into(), "default", "default", "web"));
+    for (age, has_second, is_unknown) in [(0, false, false), (0, true, true), (50, false, true)] {
+        let mut flow = crate::traffic::tests::healthy();
+        flow.key = FlowKey {
+            direction: Direction::Outbound,
+            source: end(""),
+            destination: end("cluster-a"),
+        };
+        flow.last_call_age = Duration::from_secs(age);
+        fixture.leader.flows = vec![flow];
+        fixture.fail_dials(2);
+        let mut second = fixture.observed.dials[0].clone();
+        second.0.port = 1;
+        fixture.observed.dials.extend(has_second.then_some(second));
+        let (_, details) = fixture.expect("cluster-a", Verdict::Ok);
+        assert_eq!(details.contains("Reachability is unknown"), is_unknown, "{details}");
+    }
+}

@@ -215,7 +215,10 @@ fn suspension_replaces_the_findings_that_it_causes() {
     let diagnosis = fixture.connected("cluster-a");
     assert_eq!(codes(&diagnosis), ["terms.suspended"]);
     assert_eq!((diagnosis.verdict, status(&diagnosis)), (Verdict::Impaired, Status::Warning));
-    assert_eq!(suggested_commands(&diagnosis), ["consul peering resume -name cluster-a"]);
+    assert_eq!(
+        suggested_commands(&diagnosis),
+        ["consul peering resume -partition default -name cluster-a"]
+    );
 }
 
 #[test]

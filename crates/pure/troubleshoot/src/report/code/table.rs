@@ -355,7 +355,7 @@ macro_rules! table {
             AgentNotChecked "agent.not-checked" Unknown, "A client agent was not checked.", "Run `consul doctor` on that node.";
             MemberNotChecked "member.not-checked" Unknown, "The members of the gossip pool were not checked.", remedies::GRANT;
             MeshNotChecked "mesh.not-checked" Warning | Unknown, "Proxies, peerings or calls were not checked. A warning if the token lacks a permission, or a proxy or server lacks support.", remedies::FIX_CAUSE;
-            DoctorHidden "doctor.hidden" Warning | Unknown | Broken, "There are findings that [a host's token](../diagnosis/cluster.md#run-it-with-acls) may not read.", "On a server, run `consul cluster login` and `consul doctor`.";
+            DoctorHidden "doctor.hidden" Warning | Unknown | Broken, "There are findings that [a host's or a team's token](../diagnosis/cluster.md#run-it-with-acls) may not read.", "On a server, run `consul cluster login` and `consul doctor`.";
             GossipNotChecked "gossip.not-checked" Unknown, "The gossip keys were not checked.", remedies::FIX_CAUSE;
             DiskNotChecked "disk.not-checked" Unknown, "The free space of `data_dir` was not checked.", remedies::FIX_CAUSE;
             SettingsNotChecked "settings.not-checked" Unknown, "An agent's settings were not checked.", remedies::GRANT;
@@ -464,7 +464,7 @@ macro_rules! table {
             RemovalProxies "removal.proxies" Unknown | Ok, "A proxy has not confirmed the removal. Ends on reconnection.", "A proxy that is not running admits no calls. Find the cause for the others with `consul troubleshoot proxies`.";
             RemovalPeers "removal.peers" Unknown | Ok, "A peer has not confirmed the removal. A peer confirms that it stores it, not that its proxies enforce it. Ends on reconnection.", remedies::ASK_PEERS;
             RemovalDraining "removal.draining" Warning, "Envoy still drains the host's connections.", "To close them now, restart those proxies.";
-            RemovalOpenConnections "removal.open-connections" Warning, "The host left, or was removed with `-keep-connections`.", "Run a plain `remove`. Closing them also ends other callers' connections through Envoy.";
+            RemovalOpenConnections "removal.open-connections" Warning, "The host left, or was removed with `-keep-connections` or by its partition's administrator.", "Run a plain `remove` as an operator. Closing them also ends other callers' connections through Envoy.";
             RemovalOlderProxies "removal.older-proxies" Warning, "Proxies of Consul, and of releases before 0.5.0, admit the host's certificates.", remedies::DENY_SERVICES;
             RemovalOlderPeers "removal.older-peers" Warning, "Peers that run Consul, or a release before 0.5.0, admit the host's certificates.", remedies::ASK_PEERS;
             RemovalNative "removal.native" Warning, "Native integrations admit the host's certificates.", remedies::DENY_SERVICES;

@@ -103,9 +103,9 @@ fn name(context: &RenderContext<'_>, service: &ServiceRef) -> String {
     } else if service.is_query {
         format!("{name} (prepared query)")
     } else if *partition != here.partition {
-        format!("{partition}/{namespace}/{name}")
+        model::FullName { peer: "", partition, namespace, name }.to_string()
     } else if *namespace != here.namespace {
-        format!("{namespace}/{name}")
+        model::FullName::in_namespace(namespace, name).to_string()
     } else {
         display_name(name)
     }

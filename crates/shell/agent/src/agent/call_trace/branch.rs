@@ -257,6 +257,9 @@ async fn handshake(tracer: &Tracer<'_>, plan: &Plan, member: &Member) -> Result<
         return Err("the upstream does not use mutual TLS".to_owned());
     };
     let bundle = plan.trust.upstream_bundle(peer).ok_or("the peer's CA roots are missing")?;
+    if matches!(tracer.caller, model::Caller::PartitionReader(_)) {
+        return Err("no certificate is signed on behalf of a host".to_owned());
+    }
     let leaf = tracer.agent.leaf_certs().get(tracer.caller, identity).await;
     let leaf = leaf.map_err(|error| format!("no leaf certificate for {identity}: {error}"))?;
     let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());

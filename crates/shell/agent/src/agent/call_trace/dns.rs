@@ -191,5 +191,6 @@ async fn check_token(
             return Some(Finding::new(Code::DnsUnchecked, summary));
         }
     };
-    Some(dns::token(target, tracer.vantage().node, access, instances.is_some()))
+    let partition = &tracer.agent.local().node().partition;
+    Some(dns::token(target, tracer.vantage().node, partition, access, instances.is_some()))
 }

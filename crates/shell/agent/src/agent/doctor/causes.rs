@@ -12,11 +12,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use model::{NodeName, PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd, tenancy::DEFAULT};
+use model::{NodeName, PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd};
 use serde::Deserialize;
-use syntax::shell::{quote_arguments, quoted};
 use troubleshoot::{
     cluster::list_names,
+    commands::{tenancy_flag, trace_command},
     proxies::ProxyReport,
     report::{Code, Finding, Group, Status},
 };
@@ -71,15 +71,11 @@ impl Call {
 
     /// Returns the command that shows more about the call.
     fn command(&self) -> String {
-        let flag = match self.ends().next().map(|end| &*end.partition) {
-            None | Some(DEFAULT) => String::new(),
-            Some(partition) => format!(" -partition={}", quoted(partition)),
-        };
-        let (Some(source), Some(destination)) = (&self.source, &self.destination) else {
-            return format!("consul troubleshoot traffic{flag}");
-        };
-        let names = quote_arguments(&[&source.to_string(), &destination.to_string()]);
-        format!("consul troubleshoot call{flag} {names}")
+        if let (Some(source), Some(destination)) = (&self.source, &self.destination) {
+            return trace_command(source.full_name(), destination.full_name());
+        }
+        let flag = self.ends().next().map(|end| tenancy_flag("partition=", &end.partition));
+        format!("consul troubleshoot traffic{}", flag.unwrap_or_default())
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn survey(agent: &Agent, viewer: &Viewer, allow_cached: bool) -
     let outcomes = ask_all(agent, allow_cached).await;
     let members = agent.pool().members();
     let is_visible = |it: &Member| {
-        viewer.sees_partition(it.partition())
+        viewer.sees_member(it)
             && identity.can_read_node(&Scope::local(it.partition()), &(&it.name).into())
     };
     let mut probes = Vec::new();
@@ -75,7 +75,7 @@ pub(super) async fn survey(agent: &Agent, viewer: &Viewer, allow_cached: bool) -
                 let hidden = report.findings.first().map(|_| clients::hidden(&name));
                 report.findings = Vec::from_iter(hidden);
             }
-            viewer.reduce(&name, report);
+            viewer.reduce(member.partition(), &name, report);
         }
         let node_id = member.node_id().unwrap_or_default().to_owned();
         probes.push(Probe { node_id, name, address: None, outcome });

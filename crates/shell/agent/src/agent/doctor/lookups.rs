@@ -186,7 +186,8 @@ async fn explain(
     let source = target.service.clone();
     let request = CallRequest { uses_dns: true, ..CallRequest::new(source, target.clone()) };
     let caller = agent.agent_tokens().dns_caller();
-    let denied = |access| token(&target, node, access, true);
+    let partition = &agent.local().node().partition;
+    let denied = |access| token(&target, node, partition, access, true);
     // A local name that never had an answer may be a stray lookup, or hidden on purpose.
     let is_expected = name.was_answered || !target.is_local();
     // No connection explains a missing answer, and any host's diagnosis can start this trace.

@@ -13,11 +13,12 @@ use serf::{KeyReport, KeyUsage};
 use server::{Identity, ReadOptions};
 use state::query::ExcludedHosts;
 use tokio::{sync::Mutex, time::Instant};
+use troubleshoot::cluster::agents::{Outcome, Probe};
 use troubleshoot::cluster::pool::{
     DependentRules, FailedMember, KeySpread, KeySurvey, Keys, PoolFacts,
 };
 
-use super::require_read;
+use super::{require_read, viewer::Viewer};
 use crate::Agent;
 
 /// Maximum wait for the members to list their gossip keys.
@@ -41,13 +42,14 @@ pub(super) struct CachedSurvey {
 
 pub(super) async fn facts(
     agent: &Agent,
-    caller: &Caller,
+    viewer: &Viewer,
     identity: &Identity,
     allow_cached: bool,
 ) -> PoolFacts {
-    let mut facts = PoolFacts::default();
+    let caller = &viewer.reader;
+    let mut facts = PoolFacts { is_filtered: viewer.misses_nodes(), ..PoolFacts::default() };
     let mut agents = BTreeMap::new();
-    for member in agent.pool().members().values() {
+    for member in agent.pool().members().values().filter(|it| viewer.sees_member(it)) {
         let tenancy = Tenancy::of_partition(member.partition());
         let names = Names::Every;
         let read_all =
@@ -90,7 +92,8 @@ pub(super) async fn facts(
         facts.dependent_rules =
             Box::pin(dependent_rules(agent, caller, &DefaultDependentRules { agents })).await;
     }
-    facts.keys = if !agent.pool().serf().is_encrypted() {
+    // The keys belong to the whole cluster, so they are no part of a team's diagnosis.
+    facts.keys = if viewer.rules().is_some() || !agent.pool().serf().is_encrypted() {
         Keys::Unused
     } else if require_read(agent, caller, Resource::Keyring).is_err() {
         Keys::Denied
@@ -100,12 +103,42 @@ pub(super) async fn facts(
     facts
 }
 
+/// Removes the members that `viewer` may not see from what the other members have reported.
+pub(super) fn hide_members(
+    agent: &Agent,
+    viewer: &Viewer,
+    pool: &mut PoolFacts,
+    probes: &mut [Probe],
+) {
+    if viewer.confined().is_none() {
+        return;
+    }
+    let members = agent.pool().members();
+    let hide = |names: &mut Vec<String>| {
+        names.retain(|name| members.get(name.as_str()).is_some_and(|it| viewer.sees_member(it)));
+    };
+    if let Keys::Listed(survey) = &mut pool.keys {
+        hide(&mut survey.silent);
+        hide(&mut survey.failing);
+        survey.keys.iter_mut().for_each(|key| hide(&mut key.missing));
+    }
+    for probe in probes {
+        if let Outcome::Responded { report, .. } = &mut probe.outcome {
+            hide(&mut report.udp_failures);
+        }
+    }
+}
+
 /// Returns the removed hosts. Returns none if no server can list them, which is a finding of its
 /// own or means that the servers keep no such records.
-pub(super) async fn excluded_hosts(agent: &Agent, caller: &Caller) -> Vec<Arc<Removal>> {
-    let read = agent.cluster().query(caller, &ExcludedHosts, ReadOptions::STALE);
+pub(super) async fn excluded_hosts(agent: &Agent, viewer: &Viewer) -> Vec<Arc<Removal>> {
+    let read = agent.cluster().query(&viewer.reader, &ExcludedHosts, ReadOptions::STALE);
     match tokio::time::timeout(RULES_TIMEOUT, read).await {
-        Ok(Ok(read)) => read.result.into_value(),
+        Ok(Ok(read)) => {
+            let mut removals: Vec<Arc<Removal>> = read.result.into_value();
+            removals.retain(|it| viewer.sees_node(&it.partition, &it.node));
+            removals
+        }
         Ok(Err(_)) | Err(_) => Vec::new(),
     }
 }

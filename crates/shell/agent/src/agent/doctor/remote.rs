@@ -104,7 +104,8 @@ impl ReportService {
         match method {
             METHOD => {
                 let mut report = own_report(&agent, &viewer.reader, TokenLookup::Current).await;
-                viewer.reduce(&agent.local().node().node, &mut report);
+                let node = agent.local().node();
+                viewer.reduce(&node.partition, &node.node, &mut report);
                 json(&report)
             }
             MESH_METHOD => json(&survey_mesh(&agent, &viewer).await),

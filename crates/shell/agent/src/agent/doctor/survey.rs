@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::future::{BoxFuture, join_all};
 use mesh::DefaultPolicy;
 use model::{
-    NodeName, PeerName, PeeringState, Str, Tenancy,
+    Caller, NodeName, PeerName, PeeringState, Scope, Str, Tenancy,
     intention::Service,
     mesh::traffic::FlowEnd,
     peering::{StoredPeering, Verdict},
@@ -20,7 +20,7 @@ use state::query::{PartitionList, PeeringList, has_proxies};
 use tokio::time::{Instant, sleep, timeout_at};
 use troubleshoot::{
     call::{CallRequest, Target},
-    cluster::{FailingCall, list_names, one_line},
+    cluster::{FailingCall, dataplanes, list_names, one_line},
     pairs::{TrafficList, TrafficQuery},
     peerings,
     proxies::{ProxyReport, ProxyStatusQuery},
@@ -30,7 +30,7 @@ use troubleshoot::{
 use super::{
     causes::{Call, Cause, Causes, Support, service_of},
     unobserved::{Unobserved, UnobservedQuery},
-    viewer::{self, Viewer},
+    viewer::Viewer,
 };
 use crate::{
     Agent,
@@ -69,8 +69,9 @@ fn not_checked(subject: &str, cause: &str) -> Finding {
 
 /// Diagnoses the partitions that `viewer` may see, including their stored configuration.
 pub(super) async fn run(agent: &Agent, server: &Server, viewer: &Viewer) -> MeshSurvey {
-    let partition = viewer.host.as_ref().map(|host| &host.partition);
-    let stored = references::findings(agent, &viewer.reader, partition);
+    let partition = viewer.team.as_ref().map(|team| &team.tenancy.partition);
+    let reader = viewer.mesh_reader();
+    let stored = references::findings(agent, &reader, partition);
     let (mut survey, mut stored) = tokio::join!(diagnose_partitions(agent, server, viewer), stored);
     // An expired certificate is also the fault of the gateway that serves it.
     let known: BTreeSet<&String> = survey.findings.iter().map(|it| &it.summary).collect();
@@ -82,12 +83,6 @@ pub(super) async fn run(agent: &Agent, server: &Server, viewer: &Viewer) -> Mesh
         let is_effect =
             |it: &Finding| matches!(it.code, Code::ProxyUnsupported | Code::ReferenceImport);
         survey.findings.retain(|it| it.status != Status::Warning || !is_effect(it));
-    }
-    if viewer.sees_only_status() {
-        let status = Status::of(&survey.findings);
-        let hidden =
-            (status != Status::Ok).then(|| viewer::hidden(status, "the mesh has findings"));
-        return MeshSurvey { findings: Vec::from_iter(hidden), calls: Vec::new() };
     }
     survey
 }
@@ -105,7 +100,8 @@ fn diagnose_partitions<'a>(
             let partition = partition.name.clone();
             let peerings = store.query(&PeeringList { partition: partition.clone() });
             if viewer.sees_partition(&partition) && (has_proxies(&store) || !peerings.is_empty()) {
-                partitions.push(Survey { agent, viewer, partition, peerings, deadline });
+                let reader = viewer.mesh_reader();
+                partitions.push(Survey { agent, viewer, reader, partition, peerings, deadline });
             }
         }
         drop(store);
@@ -133,6 +129,7 @@ fn diagnose_partitions<'a>(
 struct Survey<'a> {
     agent: &'a Agent,
     viewer: &'a Viewer,
+    reader: Caller,
     partition: Str,
     /// Not filtered by ACLs.
     peerings: Vec<Arc<StoredPeering>>,
@@ -143,6 +140,8 @@ struct Facts {
     proxies: Vec<ProxyReport>,
     traffic: TrafficList,
     unobserved: Unobserved,
+    /// Stands for the team's own proxies and failing calls that ACLs have removed from the rest.
+    withheld: Vec<Finding>,
 }
 
 /// The findings about a partition's peerings.
@@ -175,7 +174,7 @@ impl Survey<'_> {
     fn read(&self) -> BoxFuture<'_, Result<Facts, RpcError>> {
         Box::pin(async move {
             let cluster = self.agent.cluster();
-            let caller = &self.viewer.reader;
+            let caller = &self.reader;
             let partition = self.partition.clone();
             let datacenter: Str = self.agent.startup_config().node.datacenter.as_str().into();
             let proxies =
@@ -188,7 +187,7 @@ impl Survey<'_> {
             };
             let unobserved = UnobservedQuery { partition, datacenter };
             let options = ReadOptions::STALE;
-            Ok(Facts {
+            let mut facts = Facts {
                 proxies: cluster.query(caller, &proxies, options).await?.result.into_value(),
                 traffic: cluster.query(caller, &traffic, options).await?.result.into_value(),
                 unobserved: cluster
@@ -196,8 +195,50 @@ impl Survey<'_> {
                     .await?
                     .result
                     .into_value(),
-            })
+                withheld: Vec::new(),
+            };
+            if self.viewer.confined().is_some() {
+                let own = Caller::Agent;
+                let proxies: Vec<ProxyReport> =
+                    cluster.query(&own, &proxies, options).await?.result.into_value();
+                let traffic: TrafficList =
+                    cluster.query(&own, &traffic, options).await?.result.into_value();
+                facts.withheld = self.withheld(&proxies, &traffic)?;
+            }
+            Ok(facts)
         })
+    }
+
+    /// Reports what the reader may not see of the team's part of the unfiltered results, so that
+    /// it does not pass as healthy.
+    fn withheld(
+        &self,
+        proxies: &[ProxyReport],
+        traffic: &TrafficList,
+    ) -> Result<Vec<Finding>, RpcError> {
+        let identity = self.agent.cluster().identify(&self.reader)?;
+        let is_own = |end: &FlowEnd| self.viewer.sees_service(end);
+        let is_hidden = |end: &FlowEnd| {
+            let scope = Scope { partition: end.partition.clone(), peer: end.peer.clone() };
+            !identity.can_read_service(&scope, &end.service.namespace, &end.service.name)
+        };
+        let mut findings = Vec::new();
+        if proxies.iter().map(service_of).any(|it| is_own(&it) && is_hidden(&it)) {
+            let cause = "the token needs service:read in every namespace";
+            findings.push(not_checked("some proxies and calls", cause));
+        }
+        let mut status = Status::Ok;
+        for pair in &traffic.pairs {
+            let ends = || pair.ends.0.iter().chain(&pair.ends.1);
+            if ends().any(|it| is_own(it) && !is_hidden(it)) && ends().any(is_hidden) {
+                status = status.worse(pair.status);
+            }
+        }
+        if status != Status::Ok {
+            let subject = "calls from or to other partitions or namespaces have findings";
+            findings.push(self.viewer.hidden(status, subject));
+        }
+        Ok(findings)
     }
 
     /// Returns the causes, the declared calls, and the findings about what was left out.
@@ -211,14 +252,14 @@ impl Survey<'_> {
                 sleep(INQUIRY_TIME * (unanswered + 1)).await;
                 facts = self.read().await?;
             }
-            let Facts { mut proxies, traffic, unobserved } = facts;
+            let Facts { mut proxies, traffic, unobserved, withheld } = facts;
             let Unobserved { calls: predicted, mut declared, interrupted, is_partial } = unobserved;
             let now = self.agent.cluster().now();
             let mut calls = merge_calls(&traffic, predicted);
             let sees = |end: &FlowEnd| self.viewer.sees_service(end);
             let mut hidden = Status::Ok;
             calls.retain(|call| {
-                let is_visible = self.viewer.host.is_none() || call.ends().any(sees);
+                let is_visible = !self.viewer.is_host() || call.ends().any(sees);
                 hidden = if is_visible { hidden } else { hidden.worse(call.finding.status) };
                 is_visible
             });
@@ -229,8 +270,13 @@ impl Survey<'_> {
             let support = Support { reporting_nodes: reporting_nodes(self.agent), interrupted };
             let mut causes = Causes::new(&proxies, &support, calls, now);
             let mut gaps = Vec::from_iter(gap(&causes, &traffic, &proxies, is_partial));
-            if hidden != Status::Ok {
-                gaps.push(viewer::hidden(hidden, "other namespaces have findings"));
+            gaps.extend(withheld);
+            if self.viewer.confined().is_some() {
+                // The leader's own finding counts the proxies of all partitions.
+                gaps.extend(dataplanes::findings(&proxies, now));
+            }
+            if hidden != Status::Ok && self.viewer.is_host() {
+                gaps.push(self.viewer.hidden(hidden, "other namespaces have findings"));
             }
             let mut traces = Vec::new();
             for group in causes.groups.iter_mut().take(MAX_TRACES) {
@@ -244,8 +290,7 @@ impl Survey<'_> {
 
     fn trace<'s>(&'s self, group: &'s mut Cause) -> BoxFuture<'s, ()> {
         Box::pin(async move {
-            let call = group.calls.first().filter(|_| !self.viewer.sees_only_status());
-            let Some(call) = call else { return };
+            let Some(call) = group.calls.first() else { return };
             // A trace cannot improve on a missing proxy, and must not raise an observed warning.
             let has_cause =
                 matches!(group.finding.code, Code::SourceNoSidecar | Code::ProxyMissing);
@@ -253,8 +298,8 @@ impl Survey<'_> {
                 return;
             }
             let Some(request) = request(call) else { return };
-            let caller = &self.viewer.reader;
-            let may_dial = self.viewer.host.is_none();
+            let caller = &self.reader;
+            let may_dial = self.viewer.team.is_none();
             let hops =
                 call_trace::trace_until(self.agent, caller, &request, self.deadline, may_dial)
                     .await;
@@ -269,7 +314,7 @@ impl Survey<'_> {
                 return found;
             }
             let query = PeeringList { partition: self.partition.clone() };
-            let read = self.agent.cluster().query(&self.viewer.reader, &query, ReadOptions::STALE);
+            let read = self.agent.cluster().query(&self.reader, &query, ReadOptions::STALE);
             let mut rows = match Box::pin(read).await {
                 Ok(read) => read.result.into_value(),
                 Err(error) => {
@@ -323,9 +368,11 @@ impl Survey<'_> {
                 // Each agent checks its own DNS token.
                 is_dns_denied: false,
                 is_dns_required: false,
-                skips_export_dials: self.viewer.host.is_some(),
+                skips_export_dials: self.viewer.team.is_some(),
             };
-            let test = self.agent.cluster().operate(&self.viewer.reader, request);
+            // The leader may be another server, and the result concerns only this partition.
+            let caller = if self.viewer.is_host() { &self.viewer.reader } else { &self.reader };
+            let test = self.agent.cluster().operate(caller, request);
             let diagnoses = timeout_at(self.deadline, test).await;
             let diagnoses = diagnoses.map_err(|_| "the test takes too long".to_owned())?;
             let diagnoses = diagnoses.map_err(|error| error.to_string())?;

@@ -177,3 +177,43 @@ async fn rejects_definitions_for_other_partitions() {
         "dev"
     );
 }
+
+#[tokio::test]
+async fn drops_what_was_registered_before_a_recreation_that_it_missed() {
+    for deleted in [&["team"][..], &["team", DEFAULT][..]] {
+        let dir = TestDir::new();
+        let start = || {
+            let mut settings = Settings { data_dir: Some(dir.path().to_owned()), ..settings() };
+            settings.node.partition = "ops".into();
+            Local::open(settings).unwrap()
+        };
+        let at = |index: u64| {
+            move |tenancy: &model::Tenancy| {
+                let is_recreated = deleted.contains(&&*tenancy.namespace);
+                let create_index = Some(if is_recreated { index } else { 1 });
+                let history = "one".into();
+                Some(model::tenancy_version::TenancyVersion { history, index, create_index })
+            }
+        };
+        let local = start();
+        register_in_two_namespaces(&local).await;
+        register_check(&local, json!({"Name": "disk", "TTL": "1h"})).await.unwrap();
+        local.drop_deleted(at(5)).await.unwrap();
+        drop(local);
+
+        let local = start();
+        let file = ServiceDefinition::decode(&json!({"Name": "db", "Namespace": "team"})).unwrap();
+        assert!(local.register_file_definitions(vec![file], Vec::new()).await.is_empty());
+        local.drop_deleted(at(5)).await.unwrap();
+        assert_eq!(local.services("team").len(), 3);
+        local.drop_deleted(at(9)).await.unwrap();
+        assert!(local.services("team").is_empty() && local.checks("team").is_empty());
+        assert_eq!(local.checks(DEFAULT).is_empty(), deleted.contains(&DEFAULT));
+        register(&local, json!({"Name": "new", "Namespace": "team"})).await.unwrap();
+        drop(local);
+
+        let local = start();
+        local.drop_deleted(at(9)).await.unwrap();
+        assert_eq!(keys(&local.services("team")), ["team/new"]);
+    }
+}

@@ -129,8 +129,12 @@ impl DnsContext {
             names: Names::Any,
             tenancy,
         };
-        let is_hidden =
-            self.cluster.identify(caller).is_ok_and(|it| !it.is_unresolved() && !it.allows(&read));
+        let is_hidden = self.cluster.identify(caller).is_ok_and(|identity| {
+            let implied = identity.authorizer().map(|it| it.implied());
+            !identity.is_unresolved()
+                && !identity.allows(&read)
+                && !implied.is_some_and(|it| it.covers_namespace(partition, namespace))
+        });
         if is_hidden
             && self.cluster.has_namespace(&read.tenancy)
             && LOG.admit(Instant::now()).is_some()

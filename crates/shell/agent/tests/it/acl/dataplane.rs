@@ -85,7 +85,8 @@ async fn calls_use_only_their_own_token() {
         ("", Code::Unauthenticated, Code::PermissionDenied, Code::PermissionDenied, 3),
         ("anonymous", Code::Unauthenticated, Code::PermissionDenied, Code::PermissionDenied, 3),
         ("unknown", Code::Unauthenticated, Code::Unauthenticated, Code::Unauthenticated, 2),
-        ("wrong-partition", Code::Ok, Code::PermissionDenied, Code::PermissionDenied, 3),
+        // The requests name no partition, so this token searches its own.
+        ("wrong-partition", Code::Ok, Code::NotFound, Code::NotFound, 3),
         ("right", Code::Ok, Code::Ok, Code::PermissionDenied, 3),
         ("read-only", Code::Ok, Code::Ok, Code::NotFound, 0),
     ] {

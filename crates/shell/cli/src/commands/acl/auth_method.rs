@@ -32,6 +32,13 @@ pub(super) fn format_auth_method(method: &Value, meta: bool) -> String {
         "" => {}
         format => lines.line(&format!("TokenNameFormat: {format}")),
     }
+    if let Some(rules) = method["NamespaceRules"].as_array() {
+        lines.line("NamespaceRules:");
+        for rule in rules {
+            lines.line(&format!("   Selector:      {}", text(rule, "Selector")));
+            lines.line(&format!("   BindNamespace: {}", text(rule, "BindNamespace")));
+        }
+    }
     if meta {
         lines.write_meta(method);
     }
@@ -70,6 +77,8 @@ struct AuthMethodFlags {
     ttl: GoDuration,
     locality: String,
     token_name_format: String,
+    namespace_selector: String,
+    bind_namespace: String,
     config: String,
     host: String,
     ca: String,
@@ -93,6 +102,12 @@ impl AuthMethodFlags {
         let doc = "Template for the names of issued tokens, such as \
              ${auth_method_name}-${value.user}.";
         set.string(&mut self.token_name_format, "token-name-format", doc);
+        let doc = "Namespace in which logins get their tokens, such as ${value.team}. Replaces the \
+            namespace rules of the auth method, which must be in the default namespace.";
+        set.string(&mut self.bind_namespace, "namespace-rule-bind-namespace", doc);
+        let doc = "Expression that selects the logins to which -namespace-rule-bind-namespace \
+            applies. By default, it applies to all.";
+        set.string(&mut self.namespace_selector, "namespace-rule-selector", doc);
         let doc = "Configuration of the auth method, as JSON. Use @FILE to read the value from a \
             file, or - to read it from standard input.";
         set.string(&mut self.config, "config", doc);
@@ -121,6 +136,14 @@ impl AuthMethodFlags {
         }
         if self.ttl > GoDuration::ZERO {
             body["MaxTokenTTL"] = json!(self.ttl.to_string());
+        }
+        if !self.bind_namespace.is_empty() {
+            body["NamespaceRules"] = json!([
+                {"Selector": self.namespace_selector, "BindNamespace": self.bind_namespace}
+            ]);
+        } else if !self.namespace_selector.is_empty() {
+            let text = "'-namespace-rule-selector' requires '-namespace-rule-bind-namespace'";
+            return Err(Failure::new(text));
         }
         let has_flags = [&self.host, &self.ca, &self.jwt].iter().any(|value| !value.is_empty());
         if !self.config.is_empty() {

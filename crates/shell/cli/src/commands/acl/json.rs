@@ -41,6 +41,7 @@ pub(super) const TOKEN: &Schema = &[
     ("Hash", Omitted),
     ("Namespace", Omitted),
     ("Partition", Omitted),
+    ("AuthMethodNamespace", Omitted),
 ];
 
 pub(super) const POLICY: &Schema = &[
@@ -82,6 +83,7 @@ pub(super) const AUTH_METHOD: &Schema = &[
     ("Config", Omitted),
     ("CreateIndex", Null),
     ("ModifyIndex", Null),
+    ("NamespaceRules", Omitted),
     ("Namespace", Omitted),
     ("Partition", Omitted),
 ];

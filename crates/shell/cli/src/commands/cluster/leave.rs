@@ -11,6 +11,7 @@ use model::agent_ca::REMOVED_FILE;
 use model::join::{JoinRole, TokenPurpose};
 use model::tenancy::ALL_PARTITIONS;
 use serde_json::Value;
+use troubleshoot::commands::tenancy_flag;
 use troubleshoot::report::{Code, Finding};
 
 use super::local_agent::LocalAgent;
@@ -94,8 +95,10 @@ impl Subcommand for Leave {
         let services = HostServices::read(&host);
         let was_removed = setup.record.has_left || is_marked_removed(&host);
         setup.outcome.step(!was_removed, format!("Remove {node} from the cluster"));
-        let agent =
-            setup.config(call.environment).and_then(|it| LocalAgent::new(&it, setup.timeout));
+        let config = setup.config(call.environment);
+        let partition = config.as_ref().map_or("PARTITION", |it| it.node.partition.as_str());
+        let target = format!("{} {node}", tenancy_flag("partition", partition));
+        let agent = config.and_then(|it| LocalAgent::new(&it, setup.timeout));
         let result = if was_removed {
             Ok(())
         } else {
@@ -109,7 +112,7 @@ impl Subcommand for Leave {
                 setup.record.has_left = true;
                 setup.save()?;
             }
-            Err(reason) => self.override_rejection(reason, &mut setup, &node)?,
+            Err(reason) => self.override_rejection(reason, &mut setup, &node, &target)?,
         }
         let what =
             if host.uses_systemd() { "and disable the agent and its proxies" } else { "the agent" };
@@ -147,7 +150,7 @@ impl Subcommand for Leave {
             "If the cluster still runs, the host's tokens, certificates and gossip key stay valid \
              until you run on a server"
         };
-        setup.outcome.next(summary, format!("consul cluster remove -force {node}"));
+        setup.outcome.next(summary, format!("consul cluster remove -force{target}"));
         for warning in services.warnings {
             setup.outcome.finding(Finding::new(Code::SetupServiceDeleted, warning));
         }
@@ -167,6 +170,7 @@ impl Leave {
         reason: NotRemoved,
         setup: &mut Setup,
         node: &str,
+        target: &str,
     ) -> Result<(), Failure> {
         let is_server =
             setup.record.identity.as_ref().is_some_and(|it| it.role == JoinRole::Server);
@@ -196,7 +200,7 @@ impl Leave {
             let peers = peer_warning.map(|it| format!("\n{it}.")).unwrap_or_default();
             return Err(failure.append(&format!(
                 "{peers}\nNothing was deleted. Fix the cause and repeat the command, or run \
-                 `consul cluster remove {node}` on a server and add -force here."
+                 `consul cluster remove{target}` on a server and add -force here."
             )));
         }
         setup.outcome.retract_step();

@@ -78,7 +78,9 @@ impl Subcommand for Login {
             let issued: Issued = request.fetch().await.context("Error logging in")?;
             let secret = Secret::new(issued.secret_id);
             tokens.save_login(&secret, &host, address, issued.expiration_time)?;
-            let delete = format!("consul acl token delete -accessor-id {}", issued.accessor_id);
+            let tenancy = troubleshoot::commands::tenancy_flags("", "");
+            let delete =
+                format!("consul acl token delete{tenancy} -accessor-id {}", issued.accessor_id);
             outcome
                 .next("To end the login sooner, run", format!("{delete} && rm {}", quoted(&path)));
             outcome.field("AccessorID", issued.accessor_id);

@@ -8,6 +8,7 @@ use serde_json::json;
 use syntax::duration::GoDuration;
 use tokio::time::{Instant, sleep};
 use troubleshoot::cluster::agent_ca::waiting;
+use troubleshoot::commands::tenancy_flag;
 use troubleshoot::removal::{RemovalReport, known_gaps};
 use troubleshoot::report::{Code, Finding, Status};
 
@@ -46,6 +47,8 @@ impl Subcommand for Remove {
             "Delete a host's ACL tokens, node and instances, have servers, proxies and peers \
              refuse its certificates, and replace the gossip key. Removing a server also rotates \
              the agent CA. Requires acl:write, operator:write and node:write.",
+            "A partition's administrator can remove the client hosts that joined that partition. \
+             The gossip key is then replaced within an hour.",
             "The command waits for confirmations, and warns of each gap: the access that the host \
              keeps, until when, and how to end it. Repeat it to see the current state.",
             "$ consul cluster remove web-1",
@@ -167,6 +170,8 @@ async fn await_confirmations(
 }
 
 fn report_next_step(node: &str, removal: &HostRemoval, outcome: &mut Outcome) {
+    let partition = removal.record.as_ref().map(|it| tenancy_flag("partition", &it.partition));
+    let partition = partition.unwrap_or_default();
     match removal.name_held_by {
         Some(NameOwner::Gossip) if !keeps_node(removal) => outcome.next(
             "To stop the host's proxies and delete its secrets, run there",
@@ -174,7 +179,7 @@ fn report_next_step(node: &str, removal: &HostRemoval, outcome: &mut Outcome) {
         ),
         Some(NameOwner::Gossip) => outcome.next(
             "The agent is still a member. Stop it, and run",
-            format!("consul cluster remove {node}"),
+            format!("consul cluster remove{partition} {node}"),
         ),
         Some(NameOwner::NodeIdentity) => outcome.next(
             "A token or a role with further permissions still has the node's identity. See",
@@ -186,7 +191,7 @@ fn report_next_step(node: &str, removal: &HostRemoval, outcome: &mut Outcome) {
         ),
         None if removal.found || removal.record.is_some() => {
             let flag = if was_server(removal) { "-role server" } else { "-service SERVICE" };
-            let command = format!("consul cluster token create {flag}");
+            let command = format!("consul cluster token create {flag}{partition}");
             outcome.next("To add a host in its place, run", command);
         }
         None => outcome

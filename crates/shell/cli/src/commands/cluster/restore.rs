@@ -156,10 +156,7 @@ fn peering_commands(store: &Store) -> Vec<String> {
     let accepted = rows.iter().filter(|row| !row.is_dialer() && row.peering.state.is_live());
     let commands = accepted.map(|row| {
         let command = format!("consul peering generate-token -name {}", quoted(&row.peering.name));
-        match &*row.peering.partition {
-            model::tenancy::DEFAULT => command,
-            partition => format!("{command} -partition {}", quoted(partition)),
-        }
+        command + &troubleshoot::commands::tenancy_flag("partition", &row.peering.partition)
     });
     commands.collect()
 }

@@ -74,7 +74,8 @@ impl Subcommand for RotateTokens {
             out.step(true, "Delete the previous tokens");
             out.finding(Finding::new(Code::HostTokenRotation, format!("{node} uses its new tokens")).with_status(Status::Ok).detail(format!(
                 "The certificates that the previous tokens obtained stay valid until they expire. To \
-                 end those too, run `consul cluster remove {node}` and join the host again."
+                 end those too, run `consul cluster remove -partition PARTITION {node}` and join \
+                 the host again."
             )));
         } else {
             let summary = format!("The previous tokens are still valid: {}", list(&pending));

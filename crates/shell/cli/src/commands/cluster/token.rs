@@ -271,7 +271,7 @@ impl Subcommand for Revoke {
             let summary = format!(
                 "Hosts that joined with it ({joined}) keep their access. To remove one, run"
             );
-            outcome.next(summary, "consul cluster remove NODE");
+            outcome.next(summary, "consul cluster remove -partition PARTITION NODE");
         }
         Ok(outcome.report())
     }

@@ -1,8 +1,7 @@
 //! `consul connect expose`: adds a service to an ingress gateway, and allows the gateway to call
 //! it.
 
-use std::fmt;
-
+use model::FullName;
 use serde_json::{Map, Value, json};
 
 use crate::client::Client;
@@ -34,58 +33,28 @@ impl Default for Expose {
     }
 }
 
-/// A service name whose partition and namespace are empty unless they were given.
-#[derive(Clone, Copy)]
-struct QualifiedName<'a> {
-    partition: &'a str,
-    namespace: &'a str,
-    name: &'a str,
+fn parse_local<'a>(input: &'a str, flag: &str) -> Result<FullName<'a>, Failure> {
+    FullName::parse_lenient(input).ok().filter(|name| name.peer.is_empty()).ok_or_else(|| {
+        Failure::new(format!("-{flag} is required, as [[PARTITION/]NAMESPACE/]NAME"))
+    })
 }
 
-impl<'a> QualifiedName<'a> {
-    fn parse(input: &'a str, flag: &str) -> Result<Self, Failure> {
-        let mut parts = input.rsplit('/');
-        let mut next = || parts.next().unwrap_or_default();
-        let parsed = Self { name: next(), namespace: next(), partition: next() };
-        if parsed.name.is_empty() || parts.next().is_some() {
-            Err(Failure::new(format!("-{flag} is required, as [[PARTITION/]NAMESPACE/]NAME")))
-        } else {
-            Ok(parsed)
-        }
-    }
-
-    /// Fills in a missing partition and namespace, as the services of a config entry inherit them.
-    fn or_tenancy(self, partition: &'a str, namespace: &'a str) -> Self {
-        let or = |own: &'a str, other| if own.is_empty() { other } else { own };
-        let partition = or(self.partition, partition);
-        let namespace = or(self.namespace, namespace);
-        Self { partition, namespace, ..self }
-    }
-
-    fn to_fields(self) -> Map<String, Value> {
-        let fields =
-            [("Name", self.name), ("Namespace", self.namespace), ("Partition", self.partition)];
-        let given = fields.into_iter().filter(|(_, value)| !value.is_empty());
-        given.map(|(field, value)| (field.to_owned(), json!(value))).collect()
-    }
-
-    fn matches(self, service: &Value) -> bool {
-        let is_same = |given: &str, field: &str| {
-            let [given, stored] = [given, service[field].as_str().unwrap_or_default()]
-                .map(|name| if name.is_empty() { "default" } else { name });
-            given.eq_ignore_ascii_case(stored)
-        };
-        service["Name"] == self.name
-            && is_same(self.namespace, "Namespace")
-            && is_same(self.partition, "Partition")
-    }
+fn to_fields(service: FullName<'_>) -> Map<String, Value> {
+    let FullName { partition, namespace, name, .. } = service;
+    let fields = [("Name", name), ("Namespace", namespace), ("Partition", partition)];
+    let given = fields.into_iter().filter(|(_, value)| !value.is_empty());
+    given.map(|(field, value)| (field.to_owned(), json!(value))).collect()
 }
 
-impl fmt::Display for QualifiedName<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let parts = [self.partition, self.namespace, self.name].into_iter();
-        f.write_str(&parts.skip_while(|part| part.is_empty()).collect::<Vec<_>>().join("/"))
-    }
+fn is_listed_as(service: FullName<'_>, listed: &Value) -> bool {
+    let is_same = |given: &str, field: &str| {
+        let [given, stored] = [given, listed[field].as_str().unwrap_or_default()]
+            .map(|name| if name.is_empty() { "default" } else { name });
+        given.eq_ignore_ascii_case(stored)
+    };
+    listed["Name"] == service.name
+        && is_same(service.namespace, "Namespace")
+        && is_same(service.partition, "Partition")
 }
 
 impl Subcommand for Expose {
@@ -119,8 +88,8 @@ impl Subcommand for Expose {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let service = QualifiedName::parse(&self.service, "service")?;
-        let gateway = QualifiedName::parse(&self.gateway, "ingress-gateway")?;
+        let service = parse_local(&self.service, "service")?;
+        let gateway = parse_local(&self.gateway, "ingress-gateway")?;
         let service = service.or_tenancy(gateway.partition, gateway.namespace);
         if !(1..=i64::from(u16::MAX)).contains(&self.port) {
             return Err(Failure::new("-port is required, from 1 to 65535"));
@@ -136,8 +105,8 @@ impl Expose {
     async fn update_entry(
         &self,
         client: &Client,
-        gateway: QualifiedName<'_>,
-        service: QualifiedName<'_>,
+        gateway: FullName<'_>,
+        service: FullName<'_>,
     ) -> Result<Report, Failure> {
         let context = "Error fetching existing ingress gateway configuration";
         let [mut read, mut write] = [
@@ -152,7 +121,7 @@ impl Expose {
         }
         let mut entry: Map<String, Value> = match read.send_optional().await.context(context)? {
             Some(response) => response.json().context(context)?,
-            None => gateway.to_fields(),
+            None => to_fields(gateway),
         };
         entry.insert("Kind".to_owned(), json!("ingress-gateway"));
         let index = entry.get("ModifyIndex").and_then(Value::as_u64).unwrap_or_default();
@@ -178,7 +147,7 @@ impl Expose {
     fn add_service(
         &self,
         entry: &mut Map<String, Value>,
-        service: QualifiedName<'_>,
+        service: FullName<'_>,
     ) -> Result<bool, Failure> {
         let [partition, namespace] = ["Partition", "Namespace"]
             .map(|field| entry.get(field).and_then(Value::as_str).unwrap_or_default().to_owned());
@@ -194,9 +163,9 @@ impl Expose {
             )));
         }
         let is_service =
-            |listed: &Value| service.or_tenancy(&partition, &namespace).matches(listed);
+            |listed: &Value| is_listed_as(service.or_tenancy(&partition, &namespace), listed);
         let (listed, existed) =
-            find_or_add(listener, "Services", is_service, service.to_fields().into())?;
+            find_or_add(listener, "Services", is_service, to_fields(service).into())?;
         listed.insert("Hosts".to_owned(), json!(self.hosts));
         Ok(existed)
     }
@@ -204,8 +173,8 @@ impl Expose {
     async fn allow(
         &self,
         client: &Client,
-        gateway: QualifiedName<'_>,
-        service: QualifiedName<'_>,
+        gateway: FullName<'_>,
+        service: FullName<'_>,
     ) -> Result<Report, Failure> {
         let path = "/v1/connect/intentions/exact";
         let [read, write] = [client.get(path), client.put(path)].map(|request| {

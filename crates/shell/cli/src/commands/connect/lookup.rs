@@ -1,15 +1,41 @@
 //! Finds and reads the registration of a sidecar proxy or gateway.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use model::catalog::{Expose, TransparentProxy};
-use model::{ProxyMode, ServiceKind, ServiceName};
+use model::{ProxyMode, ServiceKind, ServiceName, Tenancy};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use syntax::strconv::quote;
 
 use crate::client::{Client, ClientError};
 use crate::report::{Failure, ResultExt};
+
+/// Maximum delay of a proxy's start by an agent that has no server.
+const TENANCY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the tenancy that the agent selects for an unregistered proxy of `service`, if the token
+/// has no access in `assumed`. A proxy that can run in `assumed` must keep that identity.
+pub(super) async fn token_tenancy(
+    client: &Client,
+    service: &str,
+    assumed: &Tenancy,
+) -> Option<Tenancy> {
+    if !client.has_token() {
+        return None;
+    }
+    let path = format!("/v1/discovery-chain/{service}");
+    let probe = client.get(&path).override_query("partition", &assumed.partition);
+    let probe = probe.override_query("ns", &assumed.namespace).send();
+    if tokio::time::timeout(TENANCY_TIMEOUT, probe).await.ok()?.ok()?.status != 403 {
+        return None;
+    }
+    let response: Value = client.get(&path).fetch().await.ok()?;
+    let partition = response["Chain"]["Partition"].as_str()?.into();
+    let namespace = response["Chain"]["Namespace"].as_str()?.into();
+    Some(Tenancy { partition, namespace })
+}
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

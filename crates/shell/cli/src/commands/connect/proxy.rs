@@ -13,6 +13,7 @@ use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 
 use mesh::builtin::{API_GATEWAY, INGRESS_GATEWAY};
+use model::Tenancy;
 use proxy_session::{
     AgentClient, ProxySource, Registration, Session, SessionError, TokenStatus, Transport,
 };
@@ -125,8 +126,8 @@ impl Subcommand for Proxy {
             &mut self.upstreams,
             "upstream",
             "Upstream service and the local port on which the proxy listens for it, in the form \
-             SERVICE:PORT or SERVICE:ADDRESS:PORT. Use peer:PEER/SERVICE:PORT for a service \
-             imported from a peer, and NAME.query:PORT for a prepared query. Can be repeated.",
+             SERVICE:PORT or SERVICE:ADDRESS:PORT. SERVICE is [peer:PEER/][NAMESPACE/]NAME, \
+             PARTITION/NAMESPACE/NAME, or NAME.query for a prepared query. Can be repeated.",
         );
         set.switch(
             &mut self.register,
@@ -197,7 +198,15 @@ impl Subcommand for Proxy {
                 lookup::find_sidecar(&call.client(&self.http)?, instance).await?,
             ),
             (_, "", id, "") => ProxySource::Registered(id.to_owned()),
-            (_, _, "", "") => ProxySource::Flags(self.flag_config(call)?.into_sidecar()),
+            (_, _, "", "") => {
+                let mut tenancy = tenancy(&self.http, call.environment);
+                if let Ok(client) = call.try_client(&self.http) {
+                    let inferred = lookup::token_tenancy(&client, &self.service, &tenancy);
+                    let inferred = Box::pin(inferred).await;
+                    tenancy = inferred.unwrap_or(tenancy);
+                }
+                ProxySource::Flags(self.flag_config(tenancy)?.into_sidecar())
+            }
             _ => {
                 let text = "Only one of -sidecar-for, -proxy-id and -service can be given";
                 return Err(Failure::new(text));
@@ -279,11 +288,10 @@ impl Proxy {
         }
     }
 
-    fn flag_config(&self, call: &Invocation<'_>) -> Result<FlagConfig, Failure> {
+    fn flag_config(&self, tenancy: Tenancy) -> Result<FlagConfig, Failure> {
         if !self.listen.is_empty() && self.service_address.is_empty() {
             return Err(Failure::new("-service-addr must be given with -listen"));
         }
-        let tenancy = tenancy(&self.http, call.environment);
         let upstreams = self.upstreams.iter().map(|input| parse_upstream(input, &tenancy));
         Ok(FlagConfig {
             service: self.service.clone(),

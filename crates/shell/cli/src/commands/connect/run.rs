@@ -26,7 +26,7 @@ use super::readiness;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::host::has_packaged_units;
-use crate::report::{Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 const USAGE: &str = ", and start its application separately: consul connect run api -port 9001";
@@ -66,6 +66,7 @@ impl Subcommand for Run {
         let mut outcome = flags.output.start()?;
         let change = flags.change()?;
         outcome.field("Service", &*service);
+        Box::pin(call.client(&flags.http)?.require_agent_partition()).await.context("Error")?;
 
         let obtain = ServiceToken::obtain(&service, &flags.http, false, call, &mut outcome);
         let token = Box::pin(obtain).await?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::{FullName, InvalidFullName};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -147,8 +148,8 @@ async fn find_intention(
 enum CreateError {
     #[error("Must specify two arguments: source and destination")]
     WrongArgCount,
-    #[error("Invalid intention {0}: input can contain at most two '/'")]
-    TooManySlashes(&'static str),
+    #[error("Invalid intention {0}: {1}")]
+    Name(&'static str, InvalidFullName),
     #[error(
         "Invalid intention source {0:?}: write a peer's service as peer:NAME/[NAMESPACE/]SERVICE"
     )]
@@ -183,23 +184,17 @@ impl Create {
             "SourceType": "consul",
             "Action": if self.deny { "deny" } else { "allow" },
         });
-        if split_peer(destination).is_some() {
+        let from = FullName::parse_lenient(source).map_err(|it| CreateError::Name("source", it))?;
+        let to = FullName::parse_lenient(destination)
+            .map_err(|it| CreateError::Name("destination", it))?;
+        if !to.peer.is_empty() {
             return Err(CreateError::PeerDestination(destination.clone()));
         }
-        let service = match split_peer(source) {
-            Some((peer, service)) if peer.is_empty() || service.matches('/').count() > 1 => {
-                return Err(CreateError::InvalidPeerSource(source.clone()));
-            }
-            Some((peer, service)) => {
-                body["SourcePeer"] = json!(peer);
-                service
-            }
-            None => source,
-        };
-        set_name_fields(&mut body, "Source", service)
-            .ok_or(CreateError::TooManySlashes("source"))?;
-        set_name_fields(&mut body, "Destination", destination)
-            .ok_or(CreateError::TooManySlashes("destination"))?;
+        if !from.peer.is_empty() && !from.partition.is_empty() {
+            return Err(CreateError::InvalidPeerSource(source.clone()));
+        }
+        set_name_fields(&mut body, "Source", from);
+        set_name_fields(&mut body, "Destination", to);
         if !self.meta.is_empty() {
             body["Meta"] = json!(self.meta);
         }
@@ -225,68 +220,37 @@ fn read_intention_file(
     Ok((body, row))
 }
 
-/// Splits `peer:NAME/SERVICE` into the peer name and the service name.
-fn split_peer(arg: &str) -> Option<(&str, &str)> {
-    arg.strip_prefix("peer:")?.split_once('/')
-}
-
 /// Returns the source or destination name, qualified by any peer, partition and namespace.
 fn full_name(body: &Value, side: &str) -> String {
     let part = |field: &str| body[format!("{side}{field}")].as_str().unwrap_or_default();
-    let name = match (part("Partition"), part("NS"), part("Name")) {
-        ("", "", name) => name.to_owned(),
-        ("", namespace, name) => format!("{namespace}/{name}"),
-        (partition, "", name) => format!("{partition}/default/{name}"),
-        (partition, namespace, name) => format!("{partition}/{namespace}/{name}"),
-    };
-    match part("Peer") {
-        "" => name,
-        peer => format!("peer:{peer}/{name}"),
-    }
+    let [peer, partition, namespace, name] = ["Peer", "Partition", "NS", "Name"].map(part);
+    FullName { peer, partition, namespace, name }.to_string()
 }
 
-/// Sets the source or destination fields of `body` from `name`, `namespace/name` or
-/// `partition/namespace/name`. Returns `None` if `arg` has more than three parts.
-fn set_name_fields(body: &mut Value, side: &str, arg: &str) -> Option<()> {
-    let mut parts = arg.rsplit('/');
-    let mut set_field = |field: &str, value: Option<&str>| {
-        if let Some(value) = value {
-            body[format!("{side}{field}")] = json!(value);
-        }
-    };
-    set_field("Name", parts.next());
-    set_field("NS", parts.next());
-    set_field("Partition", parts.next());
-    parts.next().is_none().then_some(())
+/// Sets the source or destination fields of `body` to the parts that were given.
+fn set_name_fields(body: &mut Value, side: &str, service: FullName<'_>) {
+    let FullName { peer, partition, namespace, name } = service;
+    let fields = [("Peer", peer), ("Name", name), ("NS", namespace), ("Partition", partition)];
+    for (field, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
+        body[format!("{side}{field}")] = json!(value);
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{full_name, set_name_fields};
-    use serde_json::json;
+    use super::*;
 
     #[test]
-    fn full_name_keeps_all_given_qualifiers() {
-        for arg in ["a", "default/a", "p/n/a"] {
-            let mut body = json!({});
-            set_name_fields(&mut body, "Source", arg).unwrap();
-            assert_eq!(full_name(&body, "Source"), arg);
-        }
-        let body = json!({ "SourceName": "a", "SourcePartition": "p" });
-        assert_eq!(full_name(&body, "Source"), "p/default/a");
-    }
-
-    #[test]
-    fn parses_names_with_one_to_three_parts() {
+    fn body_keeps_exactly_the_given_qualifiers() {
         for (arg, expected) in [
             ("a", json!({ "SourceName": "a" })),
-            ("n/a", json!({ "SourceName": "a", "SourceNS": "n" })),
+            ("default/a", json!({ "SourceName": "a", "SourceNS": "default" })),
             ("p/n/a", json!({ "SourceName": "a", "SourceNS": "n", "SourcePartition": "p" })),
         ] {
             let mut body = json!({});
-            assert_eq!(set_name_fields(&mut body, "Source", arg), Some(()));
+            set_name_fields(&mut body, "Source", FullName::parse(arg).unwrap());
             assert_eq!(body, expected);
+            assert_eq!(full_name(&body, "Source"), arg);
         }
-        assert_eq!(set_name_fields(&mut json!({}), "Source", "a/b/c/d"), None);
     }
 }

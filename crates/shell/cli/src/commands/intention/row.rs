@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::FullName;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -63,10 +64,7 @@ impl IntentionRow {
 }
 
 fn qualified_name(namespace: &str, name: &str) -> String {
-    match namespace {
-        "" | "default" => name.to_owned(),
-        namespace => format!("{namespace}/{name}"),
-    }
+    FullName::in_namespace(namespace, name).short().to_string()
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ pub(crate) struct Doctor {
     format: String,
 }
 
+const USE_DOCTOR: &str =
+    "\nWith the token of a namespace, `consul doctor` checks its calls to peers.";
 /// Exit code if the diagnosis could not be run.
 const EXIT_DIAGNOSIS_FAILED: u8 = 2;
 
@@ -54,10 +56,14 @@ impl Subcommand for Doctor {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let format =
             parse_format(&self.format).map_err(|failure| failure.exit(EXIT_DIAGNOSIS_FAILED))?;
-        let client =
-            call.client(&self.http).map_err(|failure| failure.exit(EXIT_DIAGNOSIS_FAILED))?;
+        let client = call
+            .client_or(&self.http, ClientFlags::as_host)
+            .map_err(|failure| failure.exit(EXIT_DIAGNOSIS_FAILED))?;
         let diagnosis_error = |error: ClientError| {
-            Failure::new(format!("Error diagnosing peerings: {error}")).exit(EXIT_DIAGNOSIS_FAILED)
+            let is_denied = matches!(error, ClientError::Status { code: 403, .. });
+            let advice = if is_denied && client.has_token() { USE_DOCTOR } else { "" };
+            Failure::new(format!("Error diagnosing peerings: {error}{advice}"))
+                .exit(EXIT_DIAGNOSIS_FAILED)
         };
         let request = client.get(&format!("/v1/peering/doctor/{}", self.name));
         let response = request.send_ok().await.map_err(diagnosis_error)?;

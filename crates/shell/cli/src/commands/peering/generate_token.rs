@@ -146,7 +146,10 @@ impl Subcommand for GenerateToken {
                 call.print_stderr(&format!("Warning: {warning}"));
             }
             let access = response.json().context(&context)?;
-            return Ok(self.report(access, token, expires_at, matches!(format, Format::Json)));
+            // The token exists by now, so an error must not withhold it.
+            let partition = client.partition().await.unwrap_or_else(|_| "PARTITION".to_owned());
+            let is_json = matches!(format, Format::Json);
+            return Ok(self.report(access, &partition, token, expires_at, is_json));
         }
         let report = match (format, expires_at) {
             (Format::Pretty, None) => Report::text(token),
@@ -169,6 +172,7 @@ impl GenerateToken {
     fn report(
         &self,
         access: AccessReport,
+        partition: &str,
         token: &str,
         expires_at: Option<&str>,
         is_json: bool,
@@ -198,11 +202,9 @@ impl GenerateToken {
             format!("In {name}, run this with the token")
         };
         outcome.next(next, access.next_command);
+        let partition = quoted(partition);
         if may_be_mistake {
-            let entry = match self.http.partition.as_deref().map(quoted) {
-                Some(partition) => format!("{partition} -partition {partition}"),
-                None => "default".to_owned(),
-            };
+            let entry = format!("{partition} -partition {partition}");
             outcome.next(
                 "To undo a mistaken export, edit this entry and pass it to `consul config write`",
                 format!("consul config read -kind exported-services -name {entry}"),
@@ -211,7 +213,7 @@ impl GenerateToken {
         if may_be_mistake && !self.callers.is_empty() {
             outcome.next(
                 "To undo a mistaken intention",
-                format!("consul intention delete peer:{name}/CALLER SERVICE"),
+                format!("consul intention delete peer:{name}/CALLER {partition}/NAMESPACE/SERVICE"),
             );
         }
         outcome.field("PeeringToken", token);

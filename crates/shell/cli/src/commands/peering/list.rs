@@ -2,13 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use model::{
-    Peering, PeeringState, Timestamp,
-    peering::TunnelSummary,
-    tenancy::{ALL_PARTITIONS, DEFAULT},
-};
+use model::{Peering, PeeringState, Timestamp, peering::TunnelSummary, tenancy::ALL_PARTITIONS};
 use serde::Deserialize;
 use serde_json::Value;
+use troubleshoot::commands::tenancy_flag;
 
 use super::terms::TermsDetails;
 use super::{Format, parse_format};
@@ -110,10 +107,7 @@ impl PeeringLastError {
         let no_tunnel = || Some(tunnel.as_ref()?.problem?.to_string());
         let trouble = trouble.clone().or_else(no_tunnel)?;
         let trouble = trouble.split_whitespace().collect::<Vec<_>>().join(" ");
-        let partition_flag = match partition.as_str() {
-            "" | DEFAULT => String::new(),
-            partition => format!(" -partition {partition}"),
-        };
+        let partition_flag = tenancy_flag("partition", partition);
         Some(format!(
             "{name} is {state}: {trouble}; see consul peering doctor{partition_flag} -name {name}"
         ))

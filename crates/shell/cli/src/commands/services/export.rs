@@ -6,7 +6,7 @@ use syntax::strconv::quote;
 
 use crate::{
     client::{
-        ApiErrorKind, ClientError, flag_or_env,
+        ApiErrorKind, Client, ClientError, Response, flag_or_env,
         flags::{ClientFlags, FlagGroups},
     },
     goflag::FlagSet,
@@ -17,6 +17,8 @@ use crate::{
 
 /// Name of the default partition and namespace.
 const DEFAULT_NAME: &str = "default";
+pub(super) const LITERAL_NAME: &str = "a slash in -name is part of the service's own name; for a \
+    service in a namespace, use -namespace NAMESPACE -name SERVICE";
 
 #[derive(Default)]
 pub(crate) struct Export {
@@ -62,6 +64,33 @@ impl Subcommand for Export {
         let entry_name =
             entry_name.map_or_else(|| DEFAULT_NAME.to_owned(), |name| name.to_lowercase());
         let namespace = resolve(&self.http.namespace, "CONSUL_NAMESPACE").unwrap_or_default();
+        let mut response = self.write(&client, &entry_name, &namespace, &consumers).await?;
+        // The entry is named after its partition. If the agent chose another one than `default`,
+        // it rejects the name and gives the right one.
+        let kind = response.as_ref().err().and_then(ClientError::api_error_kind);
+        if let Some(ApiErrorKind::WrongExportsName { partition }) = kind {
+            let partition = partition.to_owned();
+            response = self.write(&client, &partition, &namespace, &consumers).await?;
+        }
+        let context = "Error writing config entry";
+        let response = response.context(context)?;
+        if !response.json::<bool>().context(context)? {
+            return Err(Failure::new("Config entry was changed during update. Please try again"));
+        }
+        let report = Report::line(self.success_message()).warnings(response.warnings());
+        Ok(report.warnings(self.name.contains('/').then_some(LITERAL_NAME).into_iter()))
+    }
+}
+
+impl Export {
+    /// Reads and extends the entry, and returns the result of writing it.
+    async fn write(
+        &self,
+        client: &Client,
+        entry_name: &str,
+        namespace: &str,
+        consumers: &[Value],
+    ) -> Result<Result<Response, ClientError>, Failure> {
         let read_context = &*format!("Error reading config entry exported-services/{entry_name}");
         let response = client
             .get(&format!("/v1/config/exported-services/{entry_name}"))
@@ -76,24 +105,13 @@ impl Subcommand for Export {
             ]),
         };
         let index = entry.get("ModifyIndex").and_then(Value::as_u64).unwrap_or(0);
-        if self.add_to_entry(&mut entry, &namespace, &consumers).is_none() {
+        if self.add_to_entry(&mut entry, namespace, consumers).is_none() {
             return Err(Failure::new(format!("{read_context}: unexpected structure")));
         }
-        let write_context = "Error writing config entry";
         let request = client.put("/v1/config").query("cas", index.to_string());
-        let response = request.json(&entry.into()).send_ok().await;
-        let response =
-            response.map_err(|error| with_partition_hint(&error)).context(write_context)?;
-        let written: bool = response.json().context(write_context)?;
-        if !written {
-            let text = "Config entry was changed during update. Please try again";
-            return Err(Failure::new(text));
-        }
-        Ok(Report::line(self.success_message()).warnings(response.warnings()))
+        Ok(request.json(&entry.into()).send_ok().await)
     }
-}
 
-impl Export {
     /// Returns the consumers to add, in the config entry's format.
     fn consumers(&self) -> Result<Vec<Value>, Failure> {
         let consumers = parse_consumers(&self.name, &self.peers, &self.partitions)?;
@@ -176,18 +194,6 @@ pub(super) fn parse_consumers(
     Ok(consumers)
 }
 
-/// Formats the error, suggesting `-partition` if the entry's name does not match its partition. The
-/// mismatch occurs when the agent is in a non-default partition, because writes then default to
-/// that partition.
-fn with_partition_hint(error: &ClientError) -> String {
-    match error.api_error_kind() {
-        Some(ApiErrorKind::WrongExportsName { partition }) => {
-            format!("{error}: add -partition {partition}")
-        }
-        _ => error.to_string(),
-    }
-}
-
 fn or_default(namespace: &str) -> &str {
     if namespace.is_empty() { DEFAULT_NAME } else { namespace }
 }
@@ -206,7 +212,7 @@ fn array_or_insert<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::{ClientError, Export, with_partition_hint};
+    use super::Export;
     use serde_json::{Value, json};
 
     fn export(name: &str, peers: &str, partitions: &str) -> Export {
@@ -269,14 +275,6 @@ mod tests {
             "Missing the required -consumer-peers or -consumer-partitions flag"
         );
         assert_eq!(text(export("web", "a,,b", "")), "Invalid peer \"\"");
-    }
-
-    #[test]
-    fn name_mismatch_suggests_partition_flag() {
-        let error = |body: &str| ClientError::Status { code: 500, body: body.to_owned() };
-        let message = error("exported-services Name must be \"team\"");
-        assert_eq!(with_partition_hint(&message), format!("{message}: add -partition team"));
-        assert_eq!(with_partition_hint(&error("other")), error("other").to_string());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use model::{
 use serde_json::json;
 use syntax::strconv::quote;
 
-use super::export::parse_consumers;
+use super::export::{LITERAL_NAME, parse_consumers};
 use crate::{
     client::{
         Client, flag_or_env,
@@ -61,18 +61,19 @@ impl Subcommand for Unexport {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let consumers = parse_consumers(&self.name, &self.peers, &self.partitions)?;
         let client = call.client(&self.http)?;
-        let resolve = |flag, variable| {
-            let name = flag_or_env(flag, call.environment, variable);
-            name.map_or_else(|| DEFAULT.to_owned(), |name| name.to_lowercase())
-        };
-        let partition = resolve(&self.http.partition, "CONSUL_PARTITION");
-        let namespace = resolve(&self.http.namespace, "CONSUL_NAMESPACE");
-        let stored = read(&client, ExportedServices::KIND, &partition).await?;
-        let stored = stored.as_ref().and_then(ExportedServices::of).ok_or_else(|| {
-            Failure::new(format!(
-                "Config entry exported-services/{partition} does not exist; if the service is in \
-                 another partition, add -partition"
-            ))
+        let namespace = flag_or_env(&self.http.namespace, call.environment, "CONSUL_NAMESPACE");
+        let namespace = namespace.unwrap_or_else(|| DEFAULT.to_owned());
+        // A partition has at most one entry, so a list finds it without the partition's name.
+        let request = client.get("/v1/config/exported-services");
+        let request =
+            if namespace == DEFAULT { request } else { request.override_query("ns", DEFAULT) };
+        let entries = request.fetch::<Vec<ConfigEntry>>().await;
+        let entries = entries.context("Error reading the exported-services config entry")?;
+        let stored = entries.first().and_then(ExportedServices::of).ok_or_else(|| {
+            Failure::new(
+                "The exported-services config entry does not exist, or the token lacks mesh:read; \
+                 if the service is in another partition, add -partition",
+            )
         })?;
         let is_in_namespace =
             |service: &ExportedService| service.namespace.eq_ignore_ascii_case(&namespace);
@@ -96,6 +97,15 @@ impl Subcommand for Unexport {
         let names: Vec<String> = consumers.iter().map(describe).collect();
         let subject = format!("service {} to {}", quote(&self.name), names.join(", "));
         if entry == *stored {
+            // A service's own name may contain a slash, so `-name` cannot be a full name.
+            let meant = self.name.rsplit('/').nth(1).unwrap_or_default();
+            let may_be_meant = |service: &ExportedService| {
+                service.namespace.eq_ignore_ascii_case(meant)
+                    || &*service.namespace == ALL_NAMESPACES
+            };
+            if !meant.is_empty() && stored.services.iter().any(may_be_meant) {
+                return Err(Failure::new(format!("Nothing was changed: {LITERAL_NAME}")));
+            }
             return Ok(Report::line(format!(
                 "Nothing was changed: there is no export of {subject}"
             )));

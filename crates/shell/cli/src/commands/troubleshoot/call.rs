@@ -92,7 +92,9 @@ impl Call {
             "json" => true,
             _ => return Err(Failure::new("Invalid format, valid formats are {pretty|json}")),
         };
-        let client = call.client(&self.http)?;
+        let client = call.client_or(&self.http, |flags, environment| {
+            flags.as_service(environment, Some(source.as_str()))
+        })?;
         let request = if self.path.is_empty() { client.get(ROUTE) } else { client.put(ROUTE) };
         let request = request
             .query("source", source)

@@ -1,6 +1,7 @@
 //! `consul troubleshoot traffic`.
 
-use syntax::shell::{quote_arguments, quoted};
+use model::FullName;
+use troubleshoot::commands::trace_command;
 use troubleshoot::pairs::{PairTraffic, TrafficList};
 use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
@@ -67,7 +68,8 @@ impl Traffic {
         if !matches!(&*self.format, "" | "pretty" | "json") {
             return Err(Failure::new("Invalid format, valid formats are {pretty|json}"));
         }
-        let client = call.client(&self.http)?;
+        let client =
+            call.client_or(&self.http, |flags, environment| flags.as_service(environment, None))?;
         let filters = [
             ("service", &*self.service),
             ("source", &*self.source),
@@ -79,15 +81,24 @@ impl Traffic {
         for (name, value) in filters {
             request = request.query_if_set(name, value);
         }
-        if flag_or_env(&self.http.namespace, call.environment, "CONSUL_NAMESPACE").is_none() {
+        let namespace = flag_or_env(&self.http.namespace, call.environment, "CONSUL_NAMESPACE");
+        if namespace.is_none() {
             request = request.override_query("ns", "*");
         }
         let response = request.send_ok().await.context(CONTEXT)?;
         let list: TrafficList = response.json().context(CONTEXT)?;
-        let omissions = omissions(&list, &response, client.has_token());
+        let mut omissions = omissions(&list, &response, client.has_token());
+        if namespace.is_none()
+            && let Some(hidden) = omissions.iter_mut().find(|it| it.code == Code::ProxyUnreadable)
+            && let Some(own) = Box::pin(complete_namespace(&client)).await
+        {
+            let summary = format!("ACLs may hide calls outside the token's namespace, {own}");
+            *hidden = Finding::new(Code::Traffic, summary)
+                .with_status(Status::Warning)
+                .detail("The token of the partition's administrator lists them.");
+        }
         let failing = list.pairs.iter().filter(|it| it.status != Status::Ok).take(MAX_DESCRIBED);
-        let problems: Vec<_> =
-            failing.map(|it| self.describe(it)).chain(omissions.clone()).collect();
+        let problems: Vec<_> = failing.map(Self::describe).chain(omissions.clone()).collect();
         let report = if self.format == "json" {
             let report = Report::json(&response.value().context(CONTEXT)?, Layout::Compact);
             omissions.into_iter().fold(report, |report, finding| report.notice(finding.summary))
@@ -111,23 +122,23 @@ impl Traffic {
         Ok(report.exit(Status::of(&problems).exit_code()))
     }
 
-    fn describe(&self, pair: &PairTraffic) -> Finding {
+    fn describe(pair: &PairTraffic) -> Finding {
         let names = [&pair.source, &pair.destination].map(|it| it.as_deref().unwrap_or(UNKNOWN));
         let finding = pair.to_finding();
         if pair.source.is_none() || pair.destination.is_none() {
             return finding;
         }
-        let partition = self
-            .http
-            .partition
-            .as_ref()
-            .map(|it| format!(" -partition {}", quoted(it)))
-            .unwrap_or_default();
-        finding.detail(format!(
-            "To test each hop: consul troubleshoot call{partition} {}",
-            quote_arguments(&names)
-        ))
+        let [Ok(source), Ok(destination)] = names.map(FullName::parse) else { return finding };
+        finding.detail(format!("To test each hop: {}", trace_command(source, destination)))
     }
+}
+
+/// Returns the namespace of a team's token, if ACLs hide none of the calls there.
+async fn complete_namespace(client: &crate::client::Client) -> Option<String> {
+    let namespace = client.token_namespace().await?;
+    let request = client.get("/v1/connect/traffic").override_query("ns", &namespace);
+    let list: TrafficList = request.send_ok().await.ok()?.json().ok()?;
+    list.namespace_complete.then_some(namespace)
 }
 
 /// Returns the reasons why the list may lack calls.
@@ -136,7 +147,8 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
     // The response to a request without a token does not say that it was filtered, so assume that
     // it may be if the default policy is deny.
     let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
-    if may_hide || response.header("x-consul-results-filtered-by-acls").is_some() {
+    let is_filtered = response.header("x-consul-results-filtered-by-acls").is_some();
+    if (may_hide || is_filtered) && !list.namespace_complete {
         findings.push(
             Finding::new(Code::ProxyUnreadable, "ACLs may hide some calls").detail(
                 "Use a token with service:read on the services and proxies, and node:read.",

@@ -4,8 +4,8 @@
 use model::{
     Secret, Str, Tenancy, Timestamp,
     acl::{
-        AuthMethod, BindingRule, Grants, Link, MethodConfig, NodeIdentity, Policy, Role,
-        ServiceIdentity, TemplateVariables, TemplatedPolicy, Token,
+        AuthMethod, BindingRule, Grants, Link, MethodConfig, NamespaceRule, NodeIdentity, Policy,
+        Role, ServiceIdentity, TemplateVariables, TemplatedPolicy, Token,
     },
 };
 use serde_json::Value;
@@ -113,6 +113,10 @@ pub fn read_auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod> 
         token_locality: fields.text("TokenLocality"),
         token_name_format: fields.text("TokenNameFormat"),
         config: MethodConfig(fields.object("Config")),
+        namespace_rules: fields.objects("NamespaceRules", |fields| NamespaceRule {
+            selector: fields.text("Selector"),
+            bind_namespace: fields.text("BindNamespace"),
+        }),
         ..AuthMethod::new(&Tenancy::default())
     })
 }

@@ -66,7 +66,7 @@ async fn put_auth_method(call: &Call, name: &str) -> Result<Reply, HttpError> {
     };
     let method = AuthMethod { name, ..method.with_tenancy(&tenancy) };
     let warning = method.warning();
-    let reply = write_object(call, AclObject::AuthMethod(Arc::new(method))).await?;
+    let reply = write_object(call, AclObject::from_auth_method(method)).await?;
     Ok(match warning {
         Some(warning) => reply.with_warning(warning),
         None => reply,

@@ -70,6 +70,13 @@ pub(crate) async fn list_tokens(call: Call) -> Result<Reply, HttpError> {
     check_token_filter(&filter)?;
     let query = query::TokenList { tenancy: call.scope().tenancy_for_list()?, filter };
     let (tokens, meta) = call.read(&query).await?.into_parts();
+    let method_namespace = call.params.get("authmethod-ns");
+    let tokens = tokens.iter().filter(|token| {
+        method_namespace.is_empty()
+            || (!token.auth_method.is_empty()
+                && token.auth_method_namespace().eq_ignore_ascii_case(method_namespace))
+    });
+    let tokens: Vec<_> = tokens.cloned().collect();
     let listed = TokenResponse::from_unexpired(&tokens, call.cluster().now());
     Ok(call.json(&listed)?.with_meta(&meta))
 }

@@ -3,8 +3,8 @@
 //! listed.
 
 use model::{
-    PeerName, PeeringState, Str, Tenancy, intention::iter_intentions, peering::StoredPeering,
-    tenancy::DEFAULT,
+    FullName, PeerName, PeeringState, Str, Tenancy, intention::iter_intentions,
+    peering::StoredPeering,
 };
 use server::{ReadOptions, RpcQuery};
 use state::query;
@@ -72,13 +72,16 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
     let entries = read(call, &query).await;
     let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
     let terms = read(call, &query).await;
-    let exports = exports.iter().map(|export| match &*export.namespace {
-        DEFAULT => export.service.to_string(),
-        namespace => format!("{namespace}/{}", export.service),
-    });
+    let name =
+        |namespace: &str, name: &str| FullName::in_namespace(namespace, name).short().to_string();
+    let exports = exports.iter().map(|export| name(&export.namespace, &export.service));
     let intentions = iter_intentions(entries.iter().map(|entry| &**entry))
         .filter(|intention| intention.source.peer.matches(peer))
-        .map(|intention| format!("{} => {}", intention.source.name, intention.entry.name));
+        .map(|intention| {
+            let source = name(&intention.source.namespace, &intention.source.name);
+            let destination = name(intention.entry.tenancy.namespace(), &intention.entry.name);
+            format!("{source} => {destination}")
+        });
     let withheld = terms
         .as_ref()
         .filter(|terms| terms.suspended)

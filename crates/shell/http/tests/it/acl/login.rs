@@ -74,11 +74,11 @@ fn is_complete_request(request: &[u8]) -> bool {
     body.len() >= length.map_or(0, |length| length.parse().unwrap())
 }
 
-fn unix_now() -> u64 {
+pub(super) fn unix_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
-fn sign_jwt(key: &KeyPair, claims: &Value) -> String {
+pub(super) fn sign_jwt(key: &KeyPair, claims: &Value) -> String {
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let text = format!("{}.{}", part(&json!({"alg": "EdDSA", "kid": "k1"})), part(claims));
     let signature = key.sign(text.as_bytes()).unwrap();

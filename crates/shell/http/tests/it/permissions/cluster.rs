@@ -208,6 +208,6 @@ impl DefaultDenyCluster {
     pub(super) async fn put(&self, path: &str, body: Value, token: &str) -> Value {
         let response = self.call("PUT", path, body.to_string(), Some(token)).await;
         assert_eq!(response.status, 200, "{path}: {response:?}");
-        response.json()
+        if response.body.is_empty() { Value::Null } else { response.json() }
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn replaces_removed_log(
     candidate.has_log
         && candidate.configuration.is_empty()
         && !is_added
-        && removals::of_member(store, &server.name, &server.node_id).is_some()
+        && removals::is_excluded(store, model::tenancy::DEFAULT, &server.name, &server.node_id)
 }
 
 pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission {

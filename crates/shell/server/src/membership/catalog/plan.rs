@@ -199,7 +199,7 @@ fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String
     let id = member.node_id().filter(|id| !id.is_empty()).ok_or("it has no node ID")?;
     let row = view.store.agent_node(&scope.partition, name);
     let is_listed = row.as_ref().is_some_and(|row| *row.node.id == *id);
-    if !is_listed && state::removals::of_member(view.store, name, id).is_some() {
+    if !is_listed && state::removals::is_excluded(view.store, &scope.partition, name, id) {
         return Ok(None);
     }
     let mut node = Node {

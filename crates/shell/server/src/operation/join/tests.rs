@@ -1,6 +1,8 @@
 //! Tests of join tokens on a cluster in one process.
 
+mod administrator;
 mod confinement;
+mod implied_access;
 mod intro_token;
 mod repeated_removal;
 
@@ -320,7 +322,7 @@ async fn grant_covers_only_the_partition_and_services_of_the_token() {
         (write(Resource::Service, &blue, "db"), vec![3]),
         (write(Resource::Service, &team, "db"), vec![]),
         (write(Resource::Service, &team, "web"), vec![4]),
-        (Permission::named(Resource::Service, Read, &blue, &"x".into()), vec![3]),
+        (Permission::named(Resource::Service, Read, &blue, &"x".into()), vec![1, 3]),
         (Permission::named(Resource::Service, Read, &default, &"web".into()), vec![]),
         (Permission::unnamed(Resource::Mesh, Write, &team), vec![2]),
         (Permission::unnamed(Resource::Mesh, Write, &default), vec![]),

@@ -8,7 +8,7 @@ use model::{
     PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     member::MemberStatus,
-    peering::{Diagnosis, Finding, StoredPeering},
+    peering::{Diagnosis, Finding, StoredPeering, Verdict},
 };
 use serde::{Deserialize, Serialize};
 use state::{Store, query};
@@ -16,9 +16,10 @@ use troubleshoot::destination::ExportDials;
 use troubleshoot::peerings::{
     ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer, inquiries,
 };
+use troubleshoot::report::{Code, Status};
 
 use crate::{
-    RpcError,
+    Identity, RpcError,
     peers::{
         PeeringManager,
         addresses::{peering_address_lister, reachability_warnings},
@@ -58,6 +59,38 @@ pub struct DiagnosePeerings {
 }
 
 impl DiagnosePeerings {
+    /// Returns the request that a joined host of the partition may make without the required
+    /// permissions, or `None` for any other caller.
+    pub(crate) fn for_host(self, caller: &Identity) -> Option<Self> {
+        let token = caller.token().filter(|token| token.host.is_some())?;
+        let is_own = token.tenancy().partition == self.partition;
+        is_own.then_some(Self { skips_export_dials: true, ..self })
+    }
+
+    /// Keeps only the faults of the peering itself. Its services and calls belong to any namespace,
+    /// and `consul doctor` gives a host its own.
+    pub(crate) fn reduce_for_host(diagnosis: &mut Diagnosis) {
+        let status = troubleshoot::peerings::status(diagnosis);
+        let is_connected = matches!(diagnosis.verdict, Verdict::Ok | Verdict::Impaired);
+        if is_connected && troubleshoot::peerings::finding(diagnosis).is_none() {
+            diagnosis.details.clear();
+            diagnosis.steps.clear();
+            diagnosis.findings.clear();
+            if status != Status::Ok {
+                let reason = "its services have findings; run `consul doctor` for this host's";
+                reason.clone_into(&mut diagnosis.summary);
+                diagnosis.findings.push(Finding::Coded {
+                    code: Code::DoctorHidden.as_str().into(),
+                    reason: reason.to_owned(),
+                    is_broken: status == Status::Broken,
+                });
+            }
+        }
+        diagnosis.addresses.clear();
+        diagnosis.imported.clear();
+        diagnosis.exported.clear();
+    }
+
     /// Returns the required permissions. Broad read access is needed, because a diagnosis also
     /// reveals exports, intentions and service health.
     pub(crate) fn required_permissions(&self) -> Required {
@@ -259,5 +292,36 @@ async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> Con
             !order.iter().any(|it| it.is_local_gateway && it.address == failure.address)
         });
         ConnectionProbe::DialFailed(failures.into_iter().map(|it| it.finding).collect())
+    }
+}
+
+#[test]
+fn host_reads_the_faults_of_a_peering_but_not_its_services_and_calls() {
+    let call = |is_broken| Finding::CallsFailed {
+        source: "cause".into(),
+        destination: "cause".into(),
+        reason: String::new(),
+        advice: Vec::new(),
+        is_broken,
+    };
+    for (verdict, finding, shows_cause) in [
+        (Verdict::Broken, Finding::StreamSilent, true),
+        (Verdict::Impaired, Finding::PeerCannotWrite, true),
+        (Verdict::Impaired, call(true), false),
+        (Verdict::Ok, call(false), false),
+    ] {
+        let services = serde_json::json!([{"Name": "private", "Healthy": 1, "Instances": 1}]);
+        let full = serde_json::json!({
+            "Name": "east", "Verdict": verdict, "Summary": "cause", "Details": ["cause"],
+            "Steps": [], "Findings": [finding], "Addresses": ["private"],
+            "Imported": services, "Exported": services,
+        });
+        let mut diagnosis: Diagnosis = serde_json::from_value(full).unwrap();
+        let label = troubleshoot::peerings::label(&diagnosis);
+        DiagnosePeerings::reduce_for_host(&mut diagnosis);
+        let text = format!("{diagnosis:?}");
+        assert_eq!(troubleshoot::peerings::label(&diagnosis), label);
+        assert_eq!(text.contains("cause"), shows_cause, "{text}");
+        assert!(!text.contains("private"), "{text}");
     }
 }

@@ -90,6 +90,9 @@ fn tunnel_role(
 ) -> Result<Option<TunnelRole>, RpcError> {
     let problem = match (is_outbound_only(&Reader::new(store), partition), one_way) {
         (false, false) => return Ok(None),
+        (false, true) if partition != model::tenancy::DEFAULT => {
+            "-one-way is only for outbound-only gateways, which like their tunnels stay in the default partition; omit it, and export nothing to the peer"
+        }
         (false, true) => {
             "-one-way is only for a cluster whose mesh gateways are all outbound-only; omit it, and export nothing to the peer"
         }
@@ -99,7 +102,7 @@ fn tunnel_role(
         (true, true) => return Ok(Some(TunnelRole::OneWay)),
         (true, false) if token.tunnels => return Ok(Some(TunnelRole::Site)),
         (true, false) => {
-            "this cluster is outbound-only, and the token's cluster accepts no tunnels, so it could not call services here; there, peer through a built-in mesh gateway of Proconsul 0.5 or later and generate a new token, or pass -one-way here to call the peer and export nothing"
+            "this cluster is outbound-only, and the token's cluster accepts no tunnels, so it could not call services here; there, peer through a built-in mesh gateway of Proconsul 0.5 or later and generate a new token in the default partition, which alone has tunnels, or pass -one-way here to call the peer and export nothing"
         }
     };
     Err(RpcError::InvalidRequest(format!("{problem} (the token was not used)")))

@@ -91,7 +91,7 @@ pub(super) async fn check_request(
     let store = peerings.replica.store();
     if is_unreachable(&Reader::new(&store), partition) {
         return Err(RpcError::InvalidRequest(
-            "this cluster's mesh gateways are outbound-only, so no peer could use its token; generate the token in the other cluster, and run `consul peering establish` here"
+            "this cluster's mesh gateways are outbound-only, so no peer could use its token; generate the token in the other cluster, and run `consul peering establish` here; tunnels stay in the default partition"
                 .into(),
         ));
     }

@@ -114,7 +114,11 @@ async fn the_down_policy_applies_once_the_ttl_has_passed() {
             client.query_stale(&cached, &key("a")).is_ok(),
         ];
         assert_eq!(outcome, expected, "{policy}");
+        assert!(client.identify(&cached).unwrap().last_resolved().token().is_some(), "{policy}");
         cluster.network.heal();
+        client.query(&unseen, &key("b"), DEFAULT).await.unwrap();
+        client.prepare(&unseen).await;
+        assert!(!client.identify(&unseen).unwrap().is_unresolved(), "{policy}");
         rt::sleep(10 * SECOND).await;
         assert_eq!(can_read(&client, &cached, "b").await, Ok(false), "{policy}");
         assert_eq!(can_read(&client, &unseen, "b").await, Ok(true), "{policy}");

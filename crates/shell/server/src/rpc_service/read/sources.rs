@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use model::{Caller, Tenancy, Timestamp, acl::Required, peering::StoredPeering};
+use model::{
+    Caller, Tenancy, Timestamp, acl::Required, peering::StoredPeering,
+    tenancy_version::TenancyVersion,
+};
 use raft::rt;
 use serde::Serialize;
 use state::{
@@ -255,8 +258,12 @@ impl Source for ViewSource {
     ) -> BoxFuture<'a, Result<Served<'a>, RpcError>> {
         Box::pin(async move {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
+            let history = backend.replica.tenancy_history(&backend.replica.store());
             let tenancies = backend.query(&Caller::ANONYMOUS, &TenancyDigests, options).await?;
+            // A restore during the read would look like the deletion of what its snapshot lacks.
+            let is_stable = history == backend.replica.tenancy_history(&backend.replica.store());
             let view = ClusterView {
+                observed_at: history.zip(is_stable.then_some(tenancies.index)),
                 denies_calls_by_default: Some(backend.replica.options().denies_calls_by_default),
                 leader: backend.status.leader().map(|leader| leader.address),
                 peering: backend.peerings.peering_enabled(),
@@ -296,8 +303,11 @@ impl Query for TenancyDigests {
             let partition = row.name.clone();
             view.partitions.insert(partition_digest(&partition), row.deleted_at.is_some());
             for namespace in reader.query_unfiltered(&NamespaceList { partition }) {
+                let created = TenancyVersion::create_index_of(&row, &namespace);
                 let (partition, namespace) = (row.name.clone(), namespace.name.clone());
-                view.namespaces.insert(namespace_digest(&Tenancy { partition, namespace }));
+                let key = namespace_digest(&Tenancy { partition, namespace });
+                view.create_indexes.extend(created.map(|index| (key.clone(), index)));
+                view.namespaces.insert(key);
             }
         }
         view

@@ -84,6 +84,8 @@ pub(super) struct Parsed {
     pub(super) is_truncated: bool,
     /// `true` if the text has namespace or partition blocks.
     pub(super) has_blocks: bool,
+    /// `true` if a block covers more than the policy's own namespace.
+    pub(super) has_other_tenancies: bool,
     /// `true` if the text has a rule without a label.
     pub(super) has_unlabelled: bool,
     /// `true` if the text has a form that Consul rejects.
@@ -332,6 +334,8 @@ impl Parser<'_> {
             }
             let nested_tenancy =
                 self.nested_tenancy(word, keyword, keyword != word, &label, outer)?;
+            self.parsed.has_other_tenancies |=
+                nested_tenancy != TenancyPattern::exact(self.policy_tenancy);
             let first = self.parsed.statements.len();
             self.parse_block(&body.entries, &nested_tenancy)?;
             for statement in self.parsed.statements.iter_mut().skip(first) {
@@ -441,8 +445,8 @@ impl Parser<'_> {
         self.parsed.is_truncated |= !add_finding(&mut self.parsed.defects, position, message);
     }
 
-    /// Returns the tenancy pattern of a nested `namespace` or `partition` block. Only a policy in
-    /// the default partition and namespace may have rules for another tenancy.
+    /// Returns the tenancy pattern of a nested `namespace` or `partition` block. A policy in a
+    /// default namespace may cover its partition, and one in the default partition's may cover all.
     fn nested_tenancy(
         &self,
         key: &str,
@@ -459,13 +463,19 @@ impl Parser<'_> {
             }
             _ => TenancyPattern { partition: pattern, namespace: Pattern::Exact(DEFAULT.into()) },
         };
+        let own = TenancyPattern::exact(self.policy_tenancy);
+        // A partition prefix is never the policy's own, because it also matches later partitions.
+        let is_own_partition = tenancy.partition == own.partition;
         if *self.policy_tenancy == Tenancy::default()
-            || tenancy == TenancyPattern::exact(self.policy_tenancy)
+            || tenancy == own
+            || (is_own_partition && &*self.policy_tenancy.namespace == DEFAULT)
         {
             return Ok(tenancy);
         }
+        let partition = if is_own_partition { &*self.policy_tenancy.partition } else { DEFAULT };
         let problem = format!(
-            "a policy in {} cannot have rules for {keyword} \"{}\"",
+            "a policy in {} cannot have rules for {key} \"{}\"; remove the block, or create the \
+             policy in {partition}/{DEFAULT}",
             self.policy_tenancy,
             escaped(label)
         );

@@ -131,3 +131,13 @@ fn skips_token_of_non_default_namespace() {
     assert!(restored.store.acl_token("secret", Timestamp(0)).is_none());
     assert_warnings(&restored, &["1 tokens of other namespaces"]);
 }
+
+#[test]
+fn auth_method_with_namespace_rules_is_skipped() {
+    for (rules, kept) in [(json!([{"BindNamespace": "team"}]), 0), (Value::Null, 1)] {
+        let method = json!({"Name": "m", "Type": "testing", "NamespaceRules": rules});
+        let restored = import_records(&[(kinds::ACL_AUTH_METHOD, method)]);
+        assert_eq!(restored.store.acl_auth_methods.rows.values().count(), kept);
+        assert_eq!(restored.losses.iter().any(|it| it.contains("NamespaceRules")), kept == 0);
+    }
+}

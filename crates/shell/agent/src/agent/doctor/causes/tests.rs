@@ -1,5 +1,6 @@
 //! Tests the grouping of faults by their cause.
 
+use model::tenancy::DEFAULT;
 use std::sync::Arc;
 
 use model::mesh::proxy_status::{ConfigState, ProxyStatus};

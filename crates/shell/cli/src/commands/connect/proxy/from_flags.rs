@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesh::{ApplicationAddress, HostPort, Sidecar, UpstreamSpec};
-use model::Tenancy;
+use model::{FullName, InvalidFullName, Tenancy};
 
 const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +28,8 @@ pub(crate) enum AddressError {
          peer:east/db:9191"
     )]
     Upstream(String),
+    #[error("{0}, and then :PORT")]
+    Name(#[from] InvalidFullName),
 }
 
 impl FlagConfig {
@@ -72,26 +74,29 @@ pub(super) fn parse_optional_address(
     if input.is_empty() { Ok(None) } else { parse_address(input, default_host).map(Some) }
 }
 
-/// Parses `SERVICE:port` or `SERVICE:host:port`, optionally prefixed with `peer:NAME/`.
+/// Parses `NAME:port` or `NAME:host:port`. `tenancy` supplies what the [`FullName`] omits.
 /// `NAME.query` is a prepared query, and `NAME.service` is the same as `NAME`.
 pub(crate) fn parse_upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, AddressError> {
     let invalid = || AddressError::Upstream(input.to_owned());
-    let (peer, rest) = match input.strip_prefix("peer:") {
-        Some(rest) if rest.contains('/') => rest.split_once('/').ok_or_else(invalid)?,
-        _ => ("", input),
-    };
-    let (name, addr) = rest.split_once(':').ok_or_else(invalid)?;
+    let (_, rest) = FullName::split_peer(input);
+    let (_, addr) = rest.split_once(':').ok_or_else(invalid)?;
+    let text = input.strip_suffix(addr).and_then(|it| it.strip_suffix(':')).ok_or_else(invalid)?;
+    let FullName { peer, partition, namespace, name } =
+        FullName::parse(text)?.or_tenancy(&tenancy.partition, &tenancy.namespace);
     let (name, is_query) = match name.strip_suffix(".query").filter(|_| peer.is_empty()) {
         Some(query) => (query, true),
         None => (name.strip_suffix(".service").unwrap_or(name), false),
     };
-    if name.is_empty() || (peer.is_empty() && input.contains('/')) {
+    if name.is_empty() || (is_query && text.contains('/')) || addr.contains('/') {
         return Err(invalid());
     }
     let listen = parse_address(addr, "127.0.0.1")?;
     Ok(UpstreamSpec {
         peer: peer.into(),
-        tenancy: tenancy.clone(),
+        tenancy: Tenancy {
+            partition: partition.to_lowercase().into(),
+            namespace: namespace.to_lowercase().into(),
+        },
         is_query,
         ..UpstreamSpec::local(name, listen)
     })
@@ -122,8 +127,22 @@ mod tests {
         assert_eq!(text("db:0.0.0.0:9191").as_deref(), Ok("db on 0.0.0.0:9191"));
         assert_eq!(text("peer:east/db:9191").as_deref(), Ok("db at peer east on 127.0.0.1:9191"));
         assert_eq!(text("peer:9191").as_deref(), Ok("peer on 127.0.0.1:9191"));
-        for invalid in ["db", ":9191", "db:x", "peer:/db:1", "a/db:9191"] {
+        for invalid in ["db", ":9191", "db:x", "peer:/db:1", "peer:e/p/n/db:1", "n/q.query:1"] {
             assert!(text(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn upstream_inherits_only_the_omitted_tenancy() {
+        let own = Tenancy { partition: "finance".into(), namespace: "shop".into() };
+        for (input, expected) in [
+            ("peer:east/api:1", "finance/shop"),
+            ("peer:east/default/api:1", "finance/default"),
+            ("billing/api:[::1]:1", "finance/billing"),
+            ("default/billing/api:1", "default/billing"),
+        ] {
+            let parsed = parse_upstream(input, &own).unwrap();
+            assert_eq!(format!("{} {}", parsed.tenancy, parsed.name), format!("{expected} api"));
         }
     }
 

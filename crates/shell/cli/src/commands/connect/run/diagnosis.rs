@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use model::FullName;
+use model::tenancy::DEFAULT;
 use serde_json::Value;
 use syntax::shell::quoted;
 use tokio::time::{Instant, sleep};
 use troubleshoot::call::CallReport;
+use troubleshoot::commands::{tenancy_flag, tenancy_flags, trace_command};
 use troubleshoot::report::{Code, Finding, Status};
 
 use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
 use crate::client::Client;
 use crate::commands::connect::readiness;
 use crate::outcome::Outcome;
-use crate::report::Failure;
+use crate::report::{Failure, ResultExt};
 
 /// Time for a new registration's checks to run, or for its state to reach the servers.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,6 +29,8 @@ pub(super) async fn diagnose(
 ) -> Result<(), Failure> {
     let id = sidecar_id(name);
     readiness::wait_until_configured(client, &id).await?;
+    let [partition, namespace] = registered_tenancy(client, name).await?;
+    let source = FullName { peer: "", partition: &partition, namespace: &namespace, name };
     let port = ports.application;
     let critical = readiness::critical_check(client, &[name, &id], CONVERGENCE_TIMEOUT).await?;
     outcome.finding(match critical {
@@ -59,9 +64,9 @@ pub(super) async fn diagnose(
     let mut failing = Vec::new();
     for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {
         if upstream.is_service() {
-            let findings = trace(client, name, upstream, deadline).await;
+            let findings = trace(client, source, upstream, deadline).await;
             if findings.iter().any(Finding::is_broken) {
-                failing.push(upstream.destination());
+                failing.push(upstream);
             }
             for finding in findings {
                 // Skip duplicates, because each upstream's trace repeats the findings about the
@@ -77,32 +82,54 @@ pub(super) async fn diagnose(
             .next(format!("Call {}, for example", upstream.destination()), format!("curl {url}"));
     }
     if port != 0 {
+        let flags = tenancy_flags(&partition, &namespace);
+        let flag = tenancy_flag("partition=", &partition);
+        let export = FullName::in_namespace(&namespace, name);
         outcome.next(
             "With the management token, allow a caller in this cluster",
-            format!("consul intention create -allow CALLER {name}"),
+            format!("consul intention create{flags} -allow CALLER {name}"),
         );
         outcome.next(
             "Or allow a caller in a new peer",
-            format!("consul peering generate-token -name PEER -export {name} -allow CALLER"),
+            format!(
+                "consul peering generate-token{flag} -name PEER -export {export} -allow CALLER"
+            ),
         );
     }
     // Print these last, because `connect install` exits with 0 despite them.
-    for destination in failing {
+    for upstream in failing {
+        let destination = upstream.destination();
         outcome.next(
             format!("The sidecar runs, but {name} cannot call {destination}. After the fix, check"),
-            format!("consul troubleshoot call {name} {}", quoted(&destination)),
+            command(source, upstream),
         );
     }
     Ok(())
 }
 
+/// Returns the partition and the namespace that the agent chose for the service.
+pub(super) async fn registered_tenancy(
+    client: &Client,
+    name: &str,
+) -> Result<[String; 2], Failure> {
+    let services = client.get("/v1/agent/services").fetch::<Value>().await;
+    let services = services.context("Error reading the registration")?;
+    let part = |field: &str| services[name][field].as_str().unwrap_or(DEFAULT).to_owned();
+    Ok([part("Partition"), part("Namespace")])
+}
+
+fn command(source: FullName<'_>, upstream: &Upstream) -> String {
+    trace_command(source, upstream.full_name().or_tenancy(source.partition, source.namespace))
+}
+
 /// Traces the call until it works or `deadline` passes, and returns the findings that need action.
 async fn trace(
     client: &Client,
-    name: &str,
+    source: FullName<'_>,
     upstream: &Upstream,
     deadline: Instant,
 ) -> Vec<Finding> {
+    let name = source.name;
     let destination = upstream.destination();
     loop {
         let request = client.get("/v1/agent/troubleshoot/call").query("source", name);
@@ -121,7 +148,7 @@ async fn trace(
         let is_partial = findings.iter().any(is_peers_side);
         findings.retain(|finding| finding.status != Status::Ok && !is_peers_side(finding));
         if findings.is_empty() && is_partial {
-            return vec![without_peers_side(client, name, upstream).await];
+            return vec![without_peers_side(client, source, upstream).await];
         }
         if findings.is_empty() {
             return vec![Finding::new(Code::Upstream, format!("{name} can call {destination}"))];
@@ -136,9 +163,11 @@ async fn trace(
 /// Reports an imported upstream that accepted the trace's connection, without a reply from the
 /// peer. That proves access only to a TCP service, which closes a denied connection. An HTTP
 /// service may still deny each request.
-async fn without_peers_side(client: &Client, name: &str, upstream: &Upstream) -> Finding {
+async fn without_peers_side(client: &Client, source: FullName<'_>, upstream: &Upstream) -> Finding {
+    let name = source.name;
     let destination = upstream.destination();
     let request = client.get(&format!("/v1/health/connect/{}", upstream.destination_name));
+    let request = request.override_query("ns", &upstream.destination_namespace);
     let instances = request.query("peer", &upstream.destination_peer).fetch::<Vec<Value>>().await;
     let is_tcp = |it: &Value| it["Service"]["Connect"]["PeerMeta"]["Protocol"] == "tcp";
     let finding = if instances.is_ok_and(|all| !all.is_empty() && all.iter().all(is_tcp)) {
@@ -152,5 +181,5 @@ async fn without_peers_side(client: &Client, name: &str, upstream: &Upstream) ->
     };
     finding
         .detail("To check the peer's intentions, run this where the management token is saved:")
-        .detail(format!("  consul troubleshoot call {name} {}", quoted(&destination)))
+        .detail(format!("  {}", command(source, upstream)))
 }

@@ -1,5 +1,6 @@
 //! The flags and the argument that `connect run`, `install` and `uninstall` share.
 
+use model::FullName;
 use model::join::Workloads;
 
 use super::registration::Change;
@@ -59,7 +60,8 @@ impl ServiceFlags {
             &mut self.upstreams,
             "upstream",
             "Service to call and the loopback port at which the application reaches it, as \
-             SERVICE:PORT or peer:PEER/SERVICE:PORT. Can be repeated.",
+             [peer:PEER/][NAMESPACE/]SERVICE:PORT or PARTITION/NAMESPACE/SERVICE:PORT. An \
+             omitted part is that of the caller. Can be repeated.",
         );
         set.switch(
             &mut self.replace,
@@ -90,7 +92,7 @@ impl ServiceFlags {
     }
 }
 
-/// Returns the service argument in the form that join tokens use, and sets the namespace of later
+/// Returns the service argument in the form that join tokens use, and sets the tenancy of later
 /// requests to the service's. `usage` ends the error for a wrong number of arguments.
 pub(super) fn service_argument(
     http: &mut ClientFlags,
@@ -100,16 +102,22 @@ pub(super) fn service_argument(
     let [service] = call.args.as_slice() else {
         return Err(Failure::new(format!("Name exactly one service{usage}")));
     };
-    let service = match flag_or_env(&http.namespace, call.environment, "CONSUL_NAMESPACE") {
-        Some(namespace) if !service.contains('/') => format!("{namespace}/{service}"),
-        _ => service.clone(),
-    };
-    if let Some((namespace, _)) = service.split_once('/') {
-        if http.namespace.as_ref().is_some_and(|flag| flag != namespace) {
-            return Err(Failure::new(format!("-namespace contradicts {service}; omit it")));
-        }
-        http.namespace = Some(namespace.to_owned());
+    let FullName { peer, partition, namespace, name } =
+        FullName::parse(service).context("Error")?;
+    if !peer.is_empty() {
+        return Err(Failure::new("A peer's service cannot run here; to call it, use -upstream"));
     }
+    for (label, flag, part) in [
+        ("partition", &mut http.partition, partition),
+        ("namespace", &mut http.namespace, namespace),
+    ] {
+        if !part.is_empty() && flag.get_or_insert_with(|| part.to_owned()).as_str() != part {
+            return Err(Failure::new(format!("-{label} contradicts {service}; omit it")));
+        }
+    }
+    http.namespace = flag_or_env(&http.namespace, call.environment, "CONSUL_NAMESPACE");
+    let namespace = http.namespace.as_deref().unwrap_or_default();
+    let service = FullName::in_namespace(namespace, name).to_string();
     let workloads = Workloads { services: vec![service.into()], gateway: false };
     let workloads = workloads.normalized().context("Error")?;
     Ok(workloads.services.iter().map(ToString::to_string).collect())

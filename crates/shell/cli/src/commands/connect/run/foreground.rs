@@ -3,8 +3,9 @@
 use std::io;
 
 use syntax::shell::quoted;
+use troubleshoot::commands::tenancy_flags;
 
-use super::diagnosis::diagnose;
+use super::diagnosis::{diagnose, registered_tenancy};
 use super::registration::{Ports, sidecar_id};
 use crate::client::Client;
 use crate::client::flags::ClientFlags;
@@ -33,6 +34,8 @@ impl Foreground<'_> {
         mut outcome: Outcome,
     ) -> Result<Report, Failure> {
         let Self { name, ports, http, log_level, install } = self;
+        let [partition, namespace] = registered_tenancy(client, name).await?;
+        let tenancy = tenancy_flags(&partition, &namespace);
         let mut environment = without_tokens(call.environment);
         let mut invocation = Invocation { args: Vec::new(), environment: &mut environment };
         let proxy = Proxy::registered(&sidecar_id(name), http.clone(), log_level);
@@ -56,7 +59,7 @@ impl Foreground<'_> {
         let flag = http.token_file.as_deref().map(|file| format!(" -token-file {}", quoted(file)));
         Ok(proxy.await?.notice(format!(
             "{name} stays registered with this agent, and is in the catalog while the agent runs. \
-             To remove it: consul services deregister -id {name}{}",
+             To remove it: consul services deregister -id {name}{}{tenancy}",
             flag.unwrap_or_default()
         )))
     }

@@ -5,7 +5,6 @@
 
 use model::Secret;
 use model::join::{JoinToken, split_service};
-use model::tenancy::DEFAULT;
 use serde_json::Value;
 use troubleshoot::report::{Code, Finding};
 
@@ -65,7 +64,7 @@ impl Subcommand for Install {
         set.list(
             &mut self.removed_upstreams,
             "remove-upstream",
-            "Upstream to remove, as SERVICE or peer:PEER/SERVICE. Can be repeated.",
+            "Upstream to remove, named as in -upstream, without the port. Can be repeated.",
         );
         set.optional_string(
             &mut self.join_token,
@@ -94,6 +93,9 @@ impl Subcommand for Install {
         let host = Host::detect(call.environment, self.foreground)?;
         let sidecar = InstalledSidecar::new(&host, &service);
         outcome.field("Service", &*service);
+        Box::pin(call.client(&self.shared.http)?.require_agent_partition())
+            .await
+            .context("Error")?;
 
         let find = self.credential(&service, &host, join_token.as_ref(), call, &mut outcome);
         let Credential::Found(token) = Box::pin(find).await? else {
@@ -218,7 +220,7 @@ impl Install {
         has_token: bool,
         call: &Invocation<'_>,
     ) -> Result<String, Failure> {
-        let (namespace, name) = split_service(service);
+        let name = split_service(service).1;
         let address = flag_or_env(&self.shared.http.address, call.environment, "CONSUL_HTTP_ADDR");
         if address.as_deref().is_some_and(|address| address.contains(char::is_whitespace)) {
             return Err(Failure::new("The agent's address has a space; give another -http-addr"));
@@ -226,7 +228,7 @@ impl Install {
         let installed = sidecar.argument("log-level")?.unwrap_or_else(|| "warn".to_owned());
         let flags = [
             ("proxy-id", Some(sidecar_id(name))),
-            ("namespace", (namespace != DEFAULT).then(|| namespace.to_owned())),
+            ("namespace", self.shared.http.namespace.clone()),
             ("http-addr", address),
             ("token-file", has_token.then(|| sidecar.token_path())),
             ("log-level", Some(self.shared.log_level.clone().unwrap_or(installed))),

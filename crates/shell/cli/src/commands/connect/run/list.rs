@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::tenancy::DEFAULT;
+use model::FullName;
 use serde::Serialize;
 use serde_json::{Value, json};
 use syntax::shell::quoted;
@@ -126,10 +126,8 @@ impl HostServices {
 
 fn qualified_id(instance: &Value) -> String {
     let id = instance["ID"].as_str().unwrap_or_default();
-    match instance["Namespace"].as_str() {
-        None | Some("" | DEFAULT) => id.to_owned(),
-        Some(namespace) => format!("{namespace}/{id}"),
-    }
+    let namespace = instance["Namespace"].as_str().unwrap_or_default();
+    FullName::in_namespace(namespace, id).short().to_string()
 }
 
 #[cfg(test)]

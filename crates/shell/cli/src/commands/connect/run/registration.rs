@@ -5,9 +5,9 @@ use std::fmt;
 use std::net::{IpAddr, TcpListener};
 
 use mesh::BindAddress;
-use model::Tenancy;
 use model::agent::SIDECAR_LISTENING_CHECK_NAME;
 use model::catalog::SIDECAR_SUFFIX;
+use model::{FullName, Tenancy};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use syntax::shell::quoted;
@@ -37,6 +37,11 @@ pub(super) fn sidecar_id(name: &str) -> String {
 pub(super) struct Upstream {
     pub(super) destination_name: String,
     pub(super) destination_peer: String,
+    /// Empty for the caller's, like the namespace.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    destination_partition: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) destination_namespace: String,
     destination_type: String,
     local_bind_address: String,
     pub(super) local_bind_port: u16,
@@ -44,12 +49,15 @@ pub(super) struct Upstream {
 
 impl Upstream {
     fn parse(input: &str) -> Result<Self, Failure> {
-        let spec = parse_upstream(input, &Tenancy::default()).context("Invalid -upstream")?;
+        let omitted = Tenancy { partition: "".into(), namespace: "".into() };
+        let spec = parse_upstream(input, &omitted).context("Invalid -upstream")?;
         let is_loopback = |host: &str| host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         match &spec.listen {
             BindAddress::Tcp(listen) if is_loopback(&listen.address) => Ok(Self {
                 destination_name: spec.name.to_string(),
                 destination_peer: spec.peer.to_string(),
+                destination_partition: spec.tenancy.partition.to_string(),
+                destination_namespace: spec.tenancy.namespace.to_string(),
                 destination_type: if spec.is_query { "prepared_query" } else { "service" }.into(),
                 local_bind_address: listen.address.to_string(),
                 local_bind_port: listen.port,
@@ -75,10 +83,19 @@ impl Upstream {
 
     /// Returns the destination as `consul troubleshoot call` accepts it.
     pub(super) fn destination(&self) -> String {
-        match (&*self.destination_peer, &self.destination_name) {
-            ("", name) if !self.is_service() => format!("{name}.query"),
-            ("", name) => name.clone(),
-            (peer, name) => format!("peer:{peer}/{name}"),
+        if self.is_service() {
+            self.full_name().to_string()
+        } else {
+            format!("{}.query", self.destination_name)
+        }
+    }
+
+    pub(super) fn full_name(&self) -> FullName<'_> {
+        FullName {
+            peer: &self.destination_peer,
+            partition: &self.destination_partition,
+            namespace: &self.destination_namespace,
+            name: &self.destination_name,
         }
     }
 
@@ -400,7 +417,8 @@ fn has_other_settings(value: &Value) -> bool {
     const EXPECTED: &str = "Kind ID Service Meta Port Weights Datacenter Namespace Partition \
         Locality LocalServiceAddress LocalServicePort LocalBindAddress LocalBindPort \
         DestinationServiceName DestinationServiceID DestinationType DestinationPeer \
-        DestinationName MeshGateway AccessLogs protocol consul-virtual";
+        DestinationPartition DestinationNamespace DestinationName \
+        MeshGateway AccessLogs protocol consul-virtual";
     match value {
         Value::Object(fields) => fields.iter().any(|(key, value)| {
             !EXPECTED.split(' ').any(|it| it == key) && has_other_settings(value)
@@ -430,6 +448,16 @@ mod tests {
             "port 80, check /up, upstream b at 127.0.0.1:4, upstream peer:p/b at 127.0.0.1:3"
         );
         assert!(change(None, None, &["c:1"]).apply_to(ports).is_err(), "the port is in use");
+    }
+
+    #[test]
+    fn registration_keeps_the_tenancy_of_an_upstream_as_written() {
+        for flag in ["a:1", "default/a:1", "p/n/a:1", "peer:e/a:1", "peer:e/default/a:1"] {
+            let sidecar = json!({"Proxy": {"Upstreams": [Upstream::parse(flag).unwrap()]}});
+            let ports = Ports::registered(&Value::Null, &sidecar).unwrap();
+            assert_eq!(ports.flags(), format!(" -upstream {flag}"));
+            assert!(!has_other_settings(&sidecar), "{flag}");
+        }
     }
 
     #[test]

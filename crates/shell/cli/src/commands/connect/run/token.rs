@@ -3,6 +3,7 @@
 use model::Secret;
 use model::join::split_service;
 use serde_json::{Value, json};
+use troubleshoot::commands::tenancy_flag;
 
 use super::local_node::LocalNode;
 use crate::client::flags::ClientFlags;
@@ -84,8 +85,11 @@ impl ServiceToken {
             flags: ClientFlags { token, token_file, ignores_saved_token: true, ..http.clone() },
             is_planned: false,
         };
-        let missing = |cause: &str| missing(cause, service, takes_join_token);
         let operator = call.client(http)?;
+        let missing = async |cause: &str| {
+            let partition = Box::pin(operator.partition()).await.ok();
+            missing(cause, service, partition.as_deref(), takes_join_token)
+        };
         let access = Access::of(&operator, name).await?;
         let given = client::token(http, call.environment).context("Error reading the token")?;
         match (access, &given) {
@@ -101,10 +105,19 @@ impl ServiceToken {
             }
             (Access::Insufficient, Some(_)) => {
                 let cause = format!("The given token lacks service:write on {name} or its sidecar");
-                return Err(missing(&cause));
+                if http.namespace.is_none()
+                    && let Some(namespace) = Box::pin(operator.token_namespace()).await
+                {
+                    // The token cannot supply it, because `connect uninstall` reads the same name
+                    // with the host's token, and would remove the default namespace's service.
+                    return Err(Failure::new(format!(
+                        "{cause} in the default namespace; for the token's, write {namespace}/{name}"
+                    )));
+                }
+                return Err(missing(&cause).await);
             }
             (Access::Rejected, Some(_)) => {
-                return Err(missing("The cluster does not know the given token"));
+                return Err(missing("The cluster does not know the given token").await);
             }
             _ => {}
         }
@@ -148,7 +161,7 @@ impl ServiceToken {
             // No token is needed, because the default policy or the agent's default token already
             // grants access to the service.
             Access::Service if !operator.has_token() => return Ok(select(None, None)),
-            _ => return Err(missing(&cause)),
+            _ => return Err(missing(&cause).await),
         }
         let node = LocalNode::read(&operator).await?;
         if !outcome.step(true, step) {
@@ -162,21 +175,20 @@ impl ServiceToken {
     }
 }
 
-fn missing(cause: &str, service: &str, takes_join_token: bool) -> Failure {
+fn missing(cause: &str, service: &str, partition: Option<&str>, takes_join_token: bool) -> Failure {
+    let flag = partition.map(|name| tenancy_flag("partition", name)).unwrap_or_default();
+    let caveat = if partition.is_some() { "" } else { ", with -partition if this agent is in one" };
     if takes_join_token {
         return Failure::new(format!(
-            "{cause}. On a server, run this, with -partition if this agent is in one:\n  consul \
-             cluster token create -service {service}\n\
+            "{cause}. On a server, run this{caveat}:\n  consul cluster token create -service \
+             {service}{flag}\n\
              Then repeat this command with -join-token and the token that it prints."
         ));
     }
-    let identity = match service.split_once('/') {
-        Some((namespace, name)) => format!("{name} -namespace {namespace}"),
-        None => service.to_owned(),
-    };
+    let (namespace, name) = split_service(service);
     Failure::new(format!(
-        "{cause}. On the host that has the management token, run this, with -partition if this \
-         agent is in one:\n  consul acl token create -service-identity {identity}\n\
+        "{cause}. On the host that has the management token, run this{caveat}:\n  consul acl \
+         token create -service-identity {name} -namespace {namespace}{flag}\n\
          Then write its SecretID to a file here, and repeat this command with -token-file FILE."
     ))
 }

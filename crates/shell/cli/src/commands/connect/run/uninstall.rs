@@ -6,6 +6,7 @@
 use model::Secret;
 use model::join::split_service;
 use serde_json::Value;
+use troubleshoot::commands::tenancy_flags;
 use troubleshoot::report::{Code, Finding};
 
 use super::flags::service_argument;
@@ -59,6 +60,7 @@ impl Subcommand for Uninstall {
         let as_agent = self.http.as_agent(&host, call.environment)?;
         let mut agent = as_agent.map(|flags| call.client(&flags)).transpose()?;
         outcome.field("Service", &*service);
+        Box::pin(call.client(&self.http)?.require_agent_partition()).await.context("Error")?;
 
         let path = format!("/v1/cluster/own-host/service/{service}");
         let mut host_token = None;
@@ -134,7 +136,7 @@ impl Subcommand for Uninstall {
                 "Certificates that {name} got on this host stay valid until they expire, by default \
                  within 72 hours. If they may have been copied, remove the whole host on a server"
             );
-            outcome.next(summary, "consul cluster remove -force NODE");
+            outcome.next(summary, "consul cluster remove -force -partition PARTITION NODE");
         }
         Ok(outcome.report())
     }
@@ -173,6 +175,8 @@ pub(crate) async fn warn_of_kept_token(client: &Client, name: &str, outcome: &mu
     let Some(accessor) = token["AccessorID"].as_str() else { return };
     let summary = format!("a token of {name} stays valid, because this host may not delete it");
     outcome.finding(Finding::new(Code::SetupTokenKept, summary));
-    let command = format!("consul acl token delete -accessor-id {accessor}");
+    let part = |field: &str| token[field].as_str().unwrap_or_default();
+    let flags = tenancy_flags(part("Partition"), part("Namespace"));
+    let command = format!("consul acl token delete{flags} -accessor-id {accessor}");
     outcome.next("If no other host uses it, delete it with an operator's token", command);
 }

@@ -33,7 +33,8 @@ impl Subcommand for Set {
             "Change the limits of one peering, the default for each peering, or the limits of all \
              peerings together. Limits that you do not specify are unchanged. A limit of 0 rejects \
              all new instances. Lowering a limit does not remove instances that are already \
-             imported. Requires operator:write.",
+             imported. Without -partition, -name refers to the default partition on every agent. \
+             Requires operator:write.",
             "$ consul peering quota set -total -max-bytes 2GiB",
             "The value unset removes a limit, so that a peering inherits the default again:",
             "$ consul peering quota set -name cluster-02 -max-instances unset",
@@ -57,7 +58,9 @@ impl Subcommand for Set {
         self.check_flags()?;
         let client = call.client(&self.http)?;
         let mut config = super::fetch_overview(&client).await?.config;
-        self.apply(&mut config, tenancy(&self.http, call.environment).partition)?;
+        // The quotas belong to the whole cluster, so the agent's partition does not select one.
+        let partition = tenancy(&self.http, call.environment).partition;
+        self.apply(&mut config, partition.clone())?;
         let context = "Error setting import quota";
         config.validate().context(context)?;
         let body = serde_json::to_value(&config).context(context)?;
@@ -66,7 +69,12 @@ impl Subcommand for Set {
         if !response.json::<bool>().context(context)? {
             return Err(Failure::new(format!("{context}: it was changed concurrently; try again")));
         }
-        Ok(Report::text("Import quota updated").warnings(response.warnings()))
+        let own = if self.name.is_empty() { None } else { client.partition().await.ok() };
+        let hint = own.filter(|own| !own.eq_ignore_ascii_case(&partition)).map(|own| {
+            format!("this is the override in partition {partition}; for that in {own}, add -partition {own}")
+        });
+        let report = Report::text("Import quota updated").warnings(response.warnings());
+        Ok(report.warnings(hint.as_deref().into_iter()))
     }
 }
 
