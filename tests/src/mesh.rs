@@ -22,11 +22,13 @@ mod cluster;
 pub mod envoy;
 mod proxy;
 mod service;
+mod tenancy;
 mod traffic;
 
 pub use cluster::{ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Token, peer};
 pub use proxy::{GatewaySpec, Proxy, RunningProxy};
 pub use service::{Service, ServiceSpec};
+pub use tenancy::Tenancy;
 pub use traffic::{Tally, Traffic};
 
 use crate::cluster::WAIT_TIMEOUT;

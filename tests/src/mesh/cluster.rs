@@ -5,6 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use super::tenancy::Tenancy;
 use crate::agent::{self, Agent, Role};
 use crate::binary::{self, Build};
 use crate::cluster::{Datacenter, FAST_TIMERS, WAIT_TIMEOUT};
@@ -106,6 +107,7 @@ impl ClusterSpec {
             name,
             datacenter,
             node,
+            tenancy: Tenancy::DEFAULT,
             scratch: scratch.clone(),
             has_acls: self.has_acls,
             grpc_ca_file: tls_dir.map(|dir| dir.join("consul-agent-ca.pem")),
@@ -144,6 +146,8 @@ pub struct MeshCluster {
     pub datacenter: Datacenter,
     /// Name of the agent that gets the requests, services and proxies. Tests may change it.
     pub node: String,
+    /// Tenancy of the requests, commands, services, tokens and peerings. Tests may change it.
+    pub tenancy: Tenancy,
     pub scratch: Scratch,
     pub has_acls: bool,
     /// The CA of the agents' gRPC certificate, if xDS is served over TLS.
@@ -155,6 +159,23 @@ impl MeshCluster {
         self.datacenter.agent(&self.node)
     }
 
+    /// Calls `body` with another tenancy. For another partition it uses a server as the agent.
+    pub fn within<T>(&mut self, tenancy: Tenancy, body: impl FnOnce(&Self) -> T) -> T {
+        let previous = (self.node.clone(), self.tenancy);
+        if tenancy.partition != self.tenancy.partition {
+            self.node = format!("{}-s1", self.name);
+        }
+        self.tenancy = tenancy;
+        let result = body(self);
+        (self.node, self.tenancy) = previous;
+        result
+    }
+
+    /// Sends a request and returns its JSON body. Any status other than 200 is an error.
+    pub fn try_request(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
+        self.agent().request_json(method, &self.tenancy.qualify(path), body)
+    }
+
     #[track_caller]
     pub fn get(&self, path: &str) -> Value {
         self.request("GET", path, &Value::Null)
@@ -164,7 +185,7 @@ impl MeshCluster {
     #[track_caller]
     pub fn request(&self, method: &str, path: &str, body: &Value) -> Value {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        match self.agent().request_json(method, path, &body) {
+        match self.try_request(method, path, &body) {
             Ok(response) => response,
             Err(error) => panic!("{error}"),
         }
@@ -173,7 +194,8 @@ impl MeshCluster {
     /// Polls `path` until its JSON body satisfies the predicate.
     #[track_caller]
     pub fn wait_for(&self, path: &str, predicate: impl FnMut(&Value) -> bool) -> Value {
-        match self.agent().wait_for_json(path, WAIT_TIMEOUT, path, predicate) {
+        let path = self.tenancy.qualify(path);
+        match self.agent().wait_for_json(&path, WAIT_TIMEOUT, &path, predicate) {
             Ok(response) => response,
             Err(error) => panic!("{error}"),
         }
@@ -217,11 +239,21 @@ impl MeshCluster {
         self.set_intentions(destination, &sources.iter().map(allow).chain(others).collect());
     }
 
-    /// Replaces the cluster's exports so that only `services` are exported, to `peer`.
+    /// Replaces the partition's exports so that only `services` are exported, to `peer`.
     #[track_caller]
     pub fn export(&self, services: &[&str], peer: &str) {
         let entry = peers::exported_services_entry(services, &[peer]);
-        self.write_config(&serde_json::from_str(&entry).unwrap_or_default());
+        let mut entry: Value = serde_json::from_str(&entry).unwrap_or_default();
+        if !self.tenancy.is_default() {
+            entry["Name"] = json!(self.tenancy.partition);
+            for service in entry["Services"].as_array_mut().into_iter().flatten() {
+                service["Namespace"] = json!(self.tenancy.namespace);
+            }
+        }
+        let path = self.tenancy.with_default_namespace().qualify("/v1/config");
+        if let Err(error) = self.agent().request_json("PUT", &path, &entry.to_string()) {
+            panic!("{error}");
+        }
     }
 
     /// Creates a token with the service identities of `services` and a policy with `rules`.
@@ -241,8 +273,8 @@ impl MeshCluster {
         self.request("DELETE", &format!("/v1/acl/token/{}", token.accessor), &Value::Null);
     }
 
-    /// Returns a `consul` command with the agent's HTTP and gRPC addresses in its environment, and
-    /// no token.
+    /// Returns a `consul` command with the agent's HTTP and gRPC addresses and the tenancy in its
+    /// environment, and no token.
     pub fn command(&self) -> Command {
         let spec = &self.agent().spec;
         let grpc_address = match spec.grpc_port {
@@ -254,6 +286,10 @@ impl MeshCluster {
         command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", spec.http_port));
         command.env("CONSUL_GRPC_ADDR", grpc_address);
         command.envs(self.grpc_ca_file.iter().map(|file| ("CONSUL_GRPC_CACERT", file)));
+        if !self.tenancy.is_default() {
+            command.env("CONSUL_PARTITION", self.tenancy.partition);
+            command.env("CONSUL_NAMESPACE", self.tenancy.namespace);
+        }
         command
     }
 }
@@ -271,9 +307,9 @@ impl Drop for MeshCluster {
 pub fn peer(acceptor: &MeshCluster, dialer: &MeshCluster) {
     let attempt = || {
         let request = json!({"PeerName": dialer.name}).to_string();
-        let token = acceptor.agent().request_json("POST", "/v1/peering/token", &request)?;
+        let token = acceptor.try_request("POST", "/v1/peering/token", &request)?;
         let request = json!({"PeerName": acceptor.name, "PeeringToken": token["PeeringToken"]});
-        dialer.agent().request_json("POST", "/v1/peering/establish", &request.to_string())
+        dialer.try_request("POST", "/v1/peering/establish", &request.to_string())
     };
     poll::until(WAIT_TIMEOUT, attempt).unwrap_or_else(|error| panic!("cannot peer: {error}"));
     for (cluster, other) in [(acceptor, dialer), (dialer, acceptor)] {

@@ -114,7 +114,7 @@ impl MeshCluster {
         let mut gateway = self.start_proxy(id, *port, proxy, &flags, token);
         // The name tells the gateway's own check from the replacement of an earlier run.
         gateway.wait("it has registered itself", |_| {
-            let checks = self.agent().request_json("GET", check_path, "")?;
+            let checks = self.try_request("GET", check_path, "")?;
             let name = checks[&check_id]["Name"].as_str();
             let is_registered = name.is_some_and(|name| name != "Fast check");
             is_registered.then_some(()).ok_or_else(|| format!("the checks are {checks}"))

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use product_tests::mesh::Tenancy;
+
 /// Defines an enum whose values each have a word in the names of the tests.
 macro_rules! dimension {
     ($(#[$doc:meta])* $name:ident { $($value:ident = $word:literal,)+ }) => {
@@ -70,6 +72,25 @@ dimension! {
 }
 
 dimension! {
+    /// The tenancy of the services of `east`. Those of the peer are in its default tenancy.
+    TenancyKind {
+        Default = "default",
+        Namespace = "namespace",
+        Partition = "partition",
+    }
+}
+
+impl TenancyKind {
+    pub(super) fn names(self) -> Tenancy {
+        match self {
+            Self::Default => Tenancy::DEFAULT,
+            Self::Namespace => Tenancy { namespace: "billing", ..Tenancy::DEFAULT },
+            Self::Partition => Tenancy { partition: "finance", namespace: "billing" },
+        }
+    }
+}
+
+dimension! {
     Peer {
         Ours = "our_peer",
         LastRelease = "released_peer",
@@ -96,6 +117,7 @@ pub(super) struct Case {
     pub(super) agent: AgentKind,
     pub(super) certificate: Certificate,
     pub(super) sidecar: Sidecar,
+    pub(super) tenancy: TenancyKind,
     pub(super) peer: Peer,
     pub(super) route: Route,
 }
@@ -111,26 +133,29 @@ impl Case {
     /// Returns the whole product of the dimensions, including the impossible cases.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         (0..).map_while(|mut number: usize| {
+            // The order breaks the ties of `cover`. This one gives the gate the fewest cases.
             let case = Self {
                 route: take_digit(Route::ALL, &mut number),
                 peer: take_digit(Peer::ALL, &mut number),
-                sidecar: take_digit(Sidecar::ALL, &mut number),
+                event: take_digit(Event::ALL, &mut number),
+                tenancy: take_digit(TenancyKind::ALL, &mut number),
                 certificate: take_digit(Certificate::ALL, &mut number),
                 agent: take_digit(AgentKind::ALL, &mut number),
                 ca: take_digit(Ca::ALL, &mut number),
-                event: take_digit(Event::ALL, &mut number),
+                sidecar: take_digit(Sidecar::ALL, &mut number),
             };
             (number == 0).then_some(case)
         })
     }
 
-    pub(super) fn words(self) -> [&'static str; 7] {
+    pub(super) fn words(self) -> [&'static str; 8] {
         [
             self.event.word(),
             self.ca.word(),
             self.agent.word(),
             self.certificate.word(),
             self.sidecar.word(),
+            self.tenancy.word(),
             self.peer.word(),
             self.route.word(),
         ]
@@ -148,6 +173,7 @@ impl Case {
     fn is_possible(self) -> bool {
         let is_dataplane = self.agent == AgentKind::Dataplane;
         let has_joined = self.certificate == Certificate::Join;
+        let has_tenancy = self.tenancy != TenancyKind::Default;
         let conflicts = [
             // A dataplane runs only Envoy.
             is_dataplane && self.sidecar != Sidecar::Envoy,
@@ -157,6 +183,8 @@ impl Case {
             has_joined && self.agent == AgentKind::Consul,
             // Consul's servers issue no join tokens, so no host has joined before a migration.
             has_joined && self.event == Event::Migration,
+            // Consul's community edition has no partitions or namespaces. As a peer it needs none.
+            has_tenancy && (self.agent == AgentKind::Consul || self.has_consul_servers()),
         ];
         !conflicts.contains(&true)
     }
@@ -179,7 +207,7 @@ impl Case {
         // Consul's built-in proxy carries no calls between peers. A case that ends with it
         // therefore counts for no pair with a peer or a route.
         let ends_with_consul = self.agent == AgentKind::Consul || self.event == Event::Rollback;
-        let count = if ends_with_consul && self.sidecar == Sidecar::BuiltIn { 5 } else { 7 };
+        let count = if ends_with_consul && self.sidecar == Sidecar::BuiltIn { 6 } else { 8 };
         let mut combinations = pairs(&self.words()[..count]);
         // These three together decide how the agent's first certificate is signed, so their pairs
         // are not enough. Before a migration, Consul's servers sign it instead of ours.
@@ -228,14 +256,15 @@ pub(super) fn generate() -> [Vec<String>; 2] {
 }
 
 /// Adds the candidate with the most new combinations, until none has any. Among equals it prefers
-/// the values that have been used least.
+/// the one that is least similar to those already chosen.
 fn cover(chosen: &mut Vec<Case>, candidates: impl Iterator<Item = Case>) {
     let candidates: Vec<_> = candidates.map(|case| (case, case.combinations())).collect();
     loop {
         let covered = covered_by(chosen.iter());
         let useful = candidates.iter().filter(|(_, own)| !own.is_subset(&covered));
         let best = useful.max_by_key(|(case, own)| {
-            let repeats: usize = chosen.iter().map(|other| case.count_shared_values(*other)).sum();
+            let repeats: usize =
+                chosen.iter().map(|other| case.count_shared_values(*other).pow(2)).sum();
             (own.difference(&covered).count(), Reverse(repeats))
         });
         let Some((case, _)) = best else { return };

@@ -94,6 +94,7 @@ impl Hosts {
             name: "east".to_owned(),
             datacenter,
             node: if has_client { CLIENT } else { SERVER }.to_owned(),
+            tenancy: case.tenancy.names(),
             scratch: scratch.clone(),
             has_acls: true,
             grpc_ca_file: None,
@@ -140,7 +141,12 @@ impl Hosts {
         let file = self.home(SERVER).join(".config/consul/tokens/management.token");
         self.token = fs::read_to_string(file).unwrap().trim().to_owned();
         self.cluster.datacenter.set_token(&self.token);
-        let create = ["cluster", "token", "create", "-format=json"];
+        let tenancy = self.cluster.tenancy;
+        tenancy.create(self.cluster.datacenter.agent(SERVER));
+        let mut create = vec!["cluster", "token", "create", "-format=json"];
+        if !tenancy.has_default_partition() {
+            create.extend(["-partition", tenancy.partition]);
+        }
         let created = output_of(self.command(SERVER).args(create));
         let created: Value = serde_json::from_str(&created).unwrap();
         self.set_up(CLIENT, &["join", created["Token"].as_str().unwrap()]);
@@ -174,8 +180,13 @@ impl Hosts {
         }
         self.cluster.datacenter.wait_for_voters(self.servers.len());
         self.wait_for_writes(SERVER);
+        let tenancy = self.cluster.tenancy;
+        tenancy.create(self.cluster.datacenter.agent(SERVER));
         if self.cluster.node == CLIENT {
             self.configure_host(CLIENT);
+            if !tenancy.has_default_partition() {
+                self.configure(CLIENT, "partition", &json!({"partition": tenancy.partition}));
+            }
             // With `auto_config`, the servers supply these settings.
             if certificate != Certificate::AutoConfig {
                 self.configure_membership(CLIENT);

@@ -66,6 +66,8 @@ pub(super) fn run(case: Case) {
     system.workloads.assert_no_rejections();
     steps.begin("kill a sidecar");
     system.workloads.check_dead_sidecar(&system.east.cluster);
+    steps.begin("check the decoys");
+    system.workloads.decoys.assert_unused(&system.east.cluster, &system.west);
 }
 
 struct System {
@@ -80,7 +82,7 @@ impl System {
     fn start(case: Case) -> Self {
         let scratch = Scratch::new("pairwise").unwrap();
         let vault = (case.ca == Ca::Vault).then(|| Vault::start(&scratch));
-        let east = Hosts::start(&scratch, case, vault.as_ref());
+        let mut east = Hosts::start(&scratch, case, vault.as_ref());
         let program = match case.peer {
             Peer::Ours => ours(),
             Peer::LastRelease => binary::last_release(),
@@ -88,7 +90,7 @@ impl System {
         };
         let west = ClusterSpec::new("west").with_binary(&program);
         let west = west.with_hcl("disable_update_check = true").start(&scratch);
-        let workloads = Workloads::start(case, &east.cluster, &west);
+        let workloads = Workloads::start(case, &mut east.cluster, &west);
         Self { case, workloads, east, west, vault }
     }
 

@@ -12,12 +12,13 @@ use std::process::{Command, Stdio};
 
 use product_tests::ecosystem::DATAPLANE_ENV;
 use product_tests::mesh::{
-    self, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec, Token, envoy,
+    self, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec, Tenancy, Token, envoy,
 };
 use product_tests::{binary, ports, prerequisite};
 use serde_json::{Value, json};
 
 use super::case::{AgentKind, Case, Peer, Route, Sidecar};
+use super::decoys::Decoys;
 use super::hosts::{CA_FILE, ours};
 use crate::backend::TcpBackend;
 use crate::call;
@@ -25,6 +26,13 @@ use crate::control_plane::peer_through_gateways;
 
 /// The node, without an agent, on which the services of dataplanes are registered.
 const POD_NODE: &str = "pods";
+
+/// The rules that a mesh gateway needs for the exports of other namespaces than its own.
+const READ_ALL_NAMESPACES: &str = r#"
+namespace_prefix "" {
+  service_prefix "" { policy = "read" }
+  node_prefix "" { policy = "read" }
+}"#;
 
 /// The way in which a proxy is registered and started.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,7 +43,7 @@ enum Launcher {
 
 /// Repeats a write, because Consul's agent fails the first one after its server has restarted.
 fn put(cluster: &MeshCluster, path: &str, body: &str) {
-    mesh::wait(&format!("PUT {path} succeeds"), || cluster.agent().request_json("PUT", path, body));
+    mesh::wait(&format!("PUT {path} succeeds"), || cluster.try_request("PUT", path, body));
 }
 
 /// Reports the health of a dataplane's service, as the controller in Kubernetes does.
@@ -57,7 +65,8 @@ fn register_pod(cluster: &MeshCluster, id: &str, mut service: Value) {
 /// process group, which the harness does not kill.
 fn write_envoy_script(cluster: &MeshCluster, id: &str) -> PathBuf {
     let script = format!("#!/bin/sh\nexec setpriv --pdeathsig KILL {:?} \"$@\"\n", envoy::binary());
-    let file = cluster.scratch.write(&format!("{id}-envoy"), &script).unwrap();
+    let name = format!("{}-{id}-envoy", cluster.tenancy.partition);
+    let file = cluster.scratch.write(&name, &script).unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o755)).unwrap();
     file
 }
@@ -74,6 +83,10 @@ fn start_dataplane(cluster: &MeshCluster, id: &str, port: u16, token: Token) -> 
     command.args(["-addresses=127.0.0.1", "-credential-type=static", "-ca-certs", CA_FILE]);
     command.args(["-tls-server-name=server.east.consul", "-telemetry-use-central-config=false"]);
     command.args(["-service-node-name", POD_NODE, "-proxy-service-id", id]);
+    if !cluster.tenancy.is_default() {
+        let Tenancy { partition, namespace } = cluster.tenancy;
+        command.args(["-service-partition", partition, "-service-namespace", namespace]);
+    }
     command.arg(format!("-grpc-port={}", server.spec.grpc_tls_port));
     command.arg(format!("-graceful-port={}", ports::free_port()));
     command.arg(format!("-envoy-admin-bind-port={admin_port}"));
@@ -106,8 +119,19 @@ impl Launcher {
         }
     }
 
-    fn start_gateway(self, cluster: &MeshCluster) -> RunningProxy {
-        let spec = GatewaySpec::mesh();
+    /// Registers a service that is in the mesh without a sidecar.
+    fn register_native(self, cluster: &MeshCluster, name: &str, port: u16) {
+        let connect = json!({"Native": true});
+        if self == Self::Dataplane {
+            register_pod(cluster, name, json!({"Port": port, "Connect": connect}));
+        } else {
+            let spec = ServiceSpec::new(name, port).without_sidecar().field("Connect", connect);
+            cluster.set_check(&cluster.register(spec), "pass");
+        }
+    }
+
+    fn start_gateway(self, cluster: &MeshCluster, rules: &str) -> RunningProxy {
+        let spec = GatewaySpec::mesh().rules(rules);
         let gateway = match self {
             Self::Agent(proxy) => cluster.start_gateway(&spec, proxy),
             Self::Dataplane => {
@@ -121,20 +145,49 @@ impl Launcher {
     }
 }
 
+/// Returns the name by which the other cluster knows a service of `peer`, and the namespace that
+/// it must state.
+fn imported_name(case: Case, peer: &str, name: &str) -> (String, Option<&'static str>) {
+    let tenancy = case.tenancy.names();
+    if tenancy.is_default() {
+        (name.to_owned(), None)
+    } else if peer == "west" {
+        (name.to_owned(), Some("default"))
+    } else if case.peer == Peer::Consul {
+        (format!("{}/{}/{name}", tenancy.partition, tenancy.namespace), None)
+    } else {
+        (name.to_owned(), Some(tenancy.namespace))
+    }
+}
+
+/// Returns the source of an intention for a caller at `peer`.
+fn define_source(case: Case, peer: &str, name: &str, action: &str) -> Value {
+    let mut source = json!({"Name": name, "Peer": peer, "Action": action});
+    if let (_, Some(namespace)) = imported_name(case, peer, name) {
+        source["Namespace"] = json!(namespace);
+    }
+    source
+}
+
 /// `destination` is `SERVICE` or `PEER/SERVICE`.
-fn define_upstream(destination: &str, port: u16, route: Route) -> Value {
+fn define_upstream(case: Case, destination: &str, port: u16) -> Value {
     let Some((peer, name)) = destination.split_once('/') else {
         return json!({"DestinationName": destination, "LocalBindPort": port});
     };
+    let (name, namespace) = imported_name(case, peer, name);
     let mut upstream =
         json!({"DestinationName": name, "DestinationPeer": peer, "LocalBindPort": port});
-    if route == Route::Gateways {
+    if let Some(namespace) = namespace {
+        upstream["DestinationNamespace"] = json!(namespace);
+    }
+    if case.route == Route::Gateways {
         upstream["MeshGateway"] = json!({"Mode": "local"});
     }
     upstream
 }
 
 /// Waits until the only instance of a service, given with its query string, has this health.
+/// The query string selects the tenancy, because that of an import differs from the cluster's.
 fn wait_for_health(cluster: &MeshCluster, service: &str, is_passing: bool) {
     let path = format!("/v1/health/service/{service}");
     let description = format!("{} reports whether {service} is passing", cluster.name);
@@ -160,14 +213,14 @@ impl Workload {
     fn start(
         cluster: &MeshCluster,
         launcher: Launcher,
-        route: Route,
+        case: Case,
         name: &'static str,
         destinations: &[&str],
     ) -> Self {
         let backend = TcpBackend::start(name);
         let upstreams: BTreeMap<String, u16> =
             destinations.iter().map(|it| ((*it).to_owned(), ports::free_port())).collect();
-        let definitions = upstreams.iter().map(|(to, port)| define_upstream(to, *port, route));
+        let definitions = upstreams.iter().map(|(to, port)| define_upstream(case, to, *port));
         let port = if launcher == Launcher::Dataplane {
             let port = ports::free_port();
             let proxy = json!({
@@ -237,15 +290,17 @@ pub(super) enum Open {
 }
 
 pub(super) struct Workloads {
+    case: Case,
     db: Workload,
     web: Workload,
     shop: Workload,
     gateways: Vec<RunningProxy>,
+    pub(super) decoys: Decoys,
 }
 
 impl Workloads {
     /// Starts the services and gateways, peers the clusters, and exports the services.
-    pub(super) fn start(case: Case, east: &MeshCluster, west: &MeshCluster) -> Self {
+    pub(super) fn start(case: Case, east: &mut MeshCluster, west: &MeshCluster) -> Self {
         let envoy = Launcher::Agent(Proxy::Envoy);
         let of_agents =
             if case.sidecar == Sidecar::Envoy { envoy } else { Launcher::Agent(Proxy::BuiltIn) };
@@ -257,19 +312,28 @@ impl Workloads {
             || (case.agent == AgentKind::Ours && case.has_consul_servers());
         let east_gateway = if has_consul_agent { envoy } else { in_east };
 
+        let decoys = Decoys::place(east, |it, name, port| in_east.register_native(it, name, port));
+        let tenancy = east.tenancy;
         let through_gateways = case.route == Route::Gateways;
         if through_gateways {
-            [east, west].into_iter().for_each(peer_through_gateways);
+            east.within(Tenancy::DEFAULT, peer_through_gateways);
+            peer_through_gateways(west);
         }
-        let db = Workload::start(east, in_east, case.route, "db", &["web"]);
-        let web = Workload::start(east, in_east, case.route, "web", &["db", "west/shop"]);
-        let shop = Workload::start(west, in_west, case.route, "shop", &["east/db", "east/web"]);
+        let db = Workload::start(east, in_east, case, "db", &["web"]);
+        let web = Workload::start(east, in_east, case, "web", &["db", "west/shop"]);
+        let shop = Workload::start(west, in_west, case, "shop", &["east/db", "east/web"]);
         let mut gateways = Vec::new();
+        if through_gateways && !tenancy.has_default_partition() {
+            // Only the gateways of the default partition carry peering streams.
+            gateways.push(east.within(Tenancy::DEFAULT, |it| east_gateway.start_gateway(it, "")));
+        }
         if through_gateways || case.has_consul_servers() {
-            gateways.push(east_gateway.start_gateway(east));
+            let rules = if tenancy.is_default() { "" } else { READ_ALL_NAMESPACES };
+            let start = |cluster: &MeshCluster| east_gateway.start_gateway(cluster, rules);
+            gateways.push(east.within(tenancy.with_default_namespace(), start));
         }
         if through_gateways || case.peer == Peer::Consul {
-            gateways.push(in_west.start_gateway(west));
+            gateways.push(in_west.start_gateway(west, ""));
         }
         mesh::peer(east, west);
         if through_gateways {
@@ -278,8 +342,9 @@ impl Workloads {
         }
         east.export(&["db", "web"], "west");
         west.export(&["shop"], "east");
-        west.allow("shop", &["east/web"]);
-        Self { db, web, shop, gateways }
+        let caller = define_source(case, "east", "web", "allow");
+        west.set_intentions("shop", &json!([caller, {"Name": "*", "Action": "deny"}]));
+        Self { case, db, web, shop, gateways, decoys }
     }
 
     /// Returns the service that admits its callers, and the one that denies them.
@@ -295,7 +360,7 @@ impl Workloads {
         for (destination, source, action) in [(open, closed, "allow"), (closed, open, "deny")] {
             let sources = json!([
                 {"Name": source.name, "Action": action},
-                {"Name": self.shop.name, "Peer": "west", "Action": action},
+                define_source(self.case, "west", self.shop.name, action),
             ]);
             let name = destination.name;
             let entry = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
@@ -333,12 +398,18 @@ impl Workloads {
 
     /// Fails and restores a service of each cluster, and waits until both report each change.
     pub(super) fn check_health(&self, east: &MeshCluster, west: &MeshCluster) {
+        let imported_db = match imported_name(self.case, "east", "db") {
+            (name, Some(namespace)) => format!("{name}?peer=east&ns={namespace}"),
+            (name, None) => format!("{name}?peer=east"),
+        };
+        let imported_shop = east.tenancy.with_default_namespace().qualify("shop?peer=west");
         for is_passing in [false, true] {
             self.db.set_health(east, is_passing);
             self.shop.set_health(west, is_passing);
-            wait_for_health(east, "db", is_passing);
-            wait_for_health(west, "db?peer=east", is_passing);
-            wait_for_health(east, "shop?peer=west", is_passing);
+            wait_for_health(east, &east.tenancy.qualify("db"), is_passing);
+            wait_for_health(west, &imported_db, is_passing);
+            wait_for_health(east, &imported_shop, is_passing);
+            self.decoys.assert_unused(east, west);
         }
     }
 
@@ -374,9 +445,10 @@ impl Workloads {
     /// Kills a sidecar, and waits until its agent reports that. A dataplane has no agent to do so.
     pub(super) fn check_dead_sidecar(&mut self, east: &MeshCluster) {
         if self.web.launcher != Launcher::Dataplane {
-            wait_for_health(east, &self.web.sidecar.id, true);
+            let sidecar = east.tenancy.qualify(&self.web.sidecar.id);
+            wait_for_health(east, &sidecar, true);
             self.web.sidecar.process.kill().unwrap();
-            wait_for_health(east, &self.web.sidecar.id, false);
+            wait_for_health(east, &sidecar, false);
         }
     }
 }

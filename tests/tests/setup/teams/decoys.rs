@@ -63,7 +63,7 @@ impl Decoys {
             host.start(&run).wait_ready();
             for (path, text) in [
                 (format!("catalog/service/{service}"), service),
-                // The sidecar is left out, because its row follows the partition's `proxy-defaults`.
+                // Not the sidecar, whose row follows the partition's `proxy-defaults`.
                 ("kv/app/limit".to_owned(), "limit"),
                 ("config/service-intentions".to_owned(), "["),
             ] {
