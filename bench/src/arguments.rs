@@ -53,6 +53,8 @@ pub enum Invocation {
     Serve(u16, u16, PathBuf),
     /// Runs the quick start with the given binary, and prints its duration in seconds.
     QuickStart(PathBuf),
+    /// Measures the given binary on a slow link for the given time, and prints the values.
+    SlowLink(PathBuf, Duration),
 }
 
 impl Invocation {
@@ -65,6 +67,10 @@ impl Invocation {
             }
             Some((subcommand, [consul])) if subcommand == "quick-start" => {
                 Ok(Self::QuickStart(consul.into()))
+            }
+            Some((subcommand, [millis, consul])) if subcommand == "slow-link" => {
+                let millis = millis.parse().map_err(|_| USAGE.to_owned())?;
+                Ok(Self::SlowLink(consul.into(), Duration::from_millis(millis)))
             }
             _ => parse_plan(args).map(Self::Run),
         }
@@ -94,7 +100,8 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
         cases: Case::ALL
             .into_iter()
             .filter(|case| {
-                ![Case::SlowSync, Case::Reports, Case::Churn, Case::ConsulClients].contains(case)
+                ![Case::SlowSync, Case::Group, Case::Reports, Case::Churn, Case::ConsulClients]
+                    .contains(case)
             })
             .collect(),
         rounds: 5,

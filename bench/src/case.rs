@@ -40,6 +40,8 @@ pub enum Case {
     Gateways,
     /// Requests through the tunnel of an outbound-only cluster, and the memory of idle sites.
     Tunnels,
+    /// Calls through a tunnel beside downloads on a slow link, and its speed on a fast one.
+    Links,
     /// Memory and update time with many xDS streams.
     Xds,
     /// Memory, idle CPU and start time with many proxies that have no agent.
@@ -70,6 +72,8 @@ pub enum Case {
     SlowSync,
     /// Fan-out of one change to 1,000 peers, for which partitions stand in.
     Peers,
+    /// Memory and idle CPU of a hub with 1,000 peers in one group, and the cost of one more.
+    Group,
     /// Cost of one change of a large service to a client agent, DNS and a proxy.
     Subscribers,
     /// Cost of one change on a client agent with many services.
@@ -95,7 +99,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 46] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -114,6 +118,7 @@ impl Case {
         Self::SidecarCalls,
         Self::Gateways,
         Self::Tunnels,
+        Self::Links,
         Self::Xds,
         Self::Dataplanes,
         Self::Reporting,
@@ -129,6 +134,7 @@ impl Case {
         Self::Sync,
         Self::SlowSync,
         Self::Peers,
+        Self::Group,
         Self::Subscribers,
         Self::Local,
         Self::Cluster,
@@ -154,6 +160,7 @@ impl Case {
                 | Self::Churn
                 | Self::Doctor
                 | Self::Setup
+                | Self::Links
                 | Self::Connections
                 | Self::Subscribers
                 | Self::Local
@@ -163,7 +170,10 @@ impl Case {
 
     /// Returns `true` if the case replicates a large catalog, which the baseline server cannot do.
     pub const fn needs_large_import(self) -> bool {
-        matches!(self, Self::Deltas | Self::Deploy | Self::Sync | Self::SlowSync | Self::Peers)
+        matches!(
+            self,
+            Self::Deltas | Self::Deploy | Self::Sync | Self::SlowSync | Self::Peers | Self::Group
+        )
     }
 
     /// Returns the name used on the command line.
@@ -187,6 +197,7 @@ impl Case {
             Self::SidecarCalls => "calls",
             Self::Gateways => "gateways",
             Self::Tunnels => "tunnels",
+            Self::Links => "links",
             Self::Xds => "xds",
             Self::Dataplanes => "dataplanes",
             Self::Reporting => "reporting",
@@ -202,6 +213,7 @@ impl Case {
             Self::Sync => "sync",
             Self::SlowSync => "slow-sync",
             Self::Peers => "peers",
+            Self::Group => "group",
             Self::Subscribers => "subscribers",
             Self::Local => "local",
             Self::Cluster => "cluster",

@@ -19,12 +19,14 @@ mod expiry;
 mod exports;
 mod failover;
 mod gateways;
+mod group;
 mod growth;
 mod health;
 mod hub;
 mod idle;
 mod keys;
 mod kv;
+mod links;
 mod local;
 mod lock;
 mod pair;
@@ -56,6 +58,7 @@ use crate::load::{Job, LoadStats, run_load};
 use crate::server::Server;
 use crate::statistics::percentile;
 
+pub use links::measure_slow_link;
 pub use setup::time_quick_start;
 
 /// Measured values by metric ID.
@@ -83,6 +86,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::SidecarCalls => calls::run(harness, target).await,
             Case::Gateways => gateways::run(harness, target).await,
             Case::Tunnels => Box::pin(tunnels::run(harness, target)).await,
+            Case::Links => Box::pin(links::run(harness, target)).await,
             Case::Xds => xds::run(harness, target).await,
             Case::Dataplanes => Box::pin(dataplanes::run(harness, target)).await,
             Case::Reporting => Box::pin(reporting::run(harness, target)).await,
@@ -100,6 +104,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
                 Box::pin(sync::run(harness, target, Some(sync::SLOW_BYTES_PER_SECOND))).await
             }
             Case::Peers => Box::pin(peers::run(harness, target)).await,
+            Case::Group => Box::pin(group::run(harness, target)).await,
             Case::Subscribers => Box::pin(subscribers::run(harness, target)).await,
             Case::Local => Box::pin(local::run(harness, target)).await,
             Case::Cluster => cluster::run(harness, target).await,
@@ -117,7 +122,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     // hangs for another reason.
     let waits = match case {
         Case::Churn => 8,
-        Case::SlowSync => 4,
+        Case::SlowSync | Case::Group => 4,
         _ => 2,
     };
     let timeout = waits * WAIT_TIMEOUT + 12 * harness.window;

@@ -22,6 +22,10 @@ fn main() -> ExitCode {
             println!("{}", cases::time_quick_start(&consul).as_secs_f64());
             Ok(())
         }
+        Ok(Invocation::SlowLink(consul, window)) => {
+            cases::measure_slow_link(&consul, window).iter().for_each(|it| println!("{it}"));
+            Ok(())
+        }
         Err(error) => Err(error),
     };
     match outcome {

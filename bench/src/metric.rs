@@ -328,6 +328,11 @@ pub const METRICS: &[Metric] = &[
     metric(Case::Tunnels, "stream", "tunnel, share of a direct stream", Goal::AtLeastAbsolute(0.7)),
     metric(Case::Tunnels, "distant", "tunnel at 50 ms, MB per s", Goal::AtLeastAbsolute(30.0)),
     bounded(Case::Tunnels, "site", "hub gateway, 1,000 idle sites, kB each", 150.0),
+    informational(Case::Links, "call", "tunnel at 5 Mbit/s, call beside 4 downloads, ms"),
+    bounded(Case::Links, "latency", "that call, multiple of the direct time", 1.5),
+    metric(Case::Links, "downloads", "downloads, share of direct", Goal::AtLeastAbsolute(0.9)),
+    metric(Case::Links, "distant", "fast tunnel at 50 ms, MB per s", Goal::AtLeast(0.9)),
+    metric(Case::Links, "rate", "fast tunnel, requests per s", Goal::AtLeast(0.9)),
     metric(Case::Xds, "memory", "1,000 xDS streams, memory, kB per proxy", Goal::AtMost(1.0 / 3.0)),
     metric(
         Case::Xds,
@@ -425,6 +430,15 @@ pub const METRICS: &[Metric] = &[
     informational(Case::Peers, "all", "1,000 peers, until the check is read at all, ms"),
     bounded(Case::Peers, "unexported", "1,000 peers, unexported check, CPU relative to none", 1.5),
     bounded(Case::Peers, "memory", "1,000 idle peers, hub memory, kB each", 100.0),
+    bounded(Case::Group, "memory", "peer group, hub's anonymous memory, MiB", 200.0),
+    bounded(Case::Group, "idle_cpu", "peer group, idle hub, % of a core", 10.0),
+    informational(Case::Group, "tenth", "peer group, adding the 10th, hub CPU, ms"),
+    informational(Case::Group, "last", "peer group, adding the last, hub CPU, ms"),
+    bounded(Case::Group, "growth", "peer group, adding the last, relative to the 10th", 3.0),
+    bounded(Case::Group, "updated", "peer group, other peers that were sent an update", 0.0),
+    informational(Case::Group, "bytes", "peer group, 30 s with additions, bytes per other peer"),
+    informational(Case::Group, "idle_bytes", "peer group, 30 s idle, bytes per peer"),
+    informational(Case::Group, "restart", "peer group, restart until all are current, s"),
     bounded(Case::Subscribers, "sent", "check of 10,000, to a client agent, bytes", 2048.0),
     informational(Case::Subscribers, "small_cpu", "check of 100, server and client agent, CPU, µs"),
     informational(Case::Subscribers, "cpu", "check of 10,000, server and client agent, CPU, µs"),
@@ -548,47 +562,4 @@ pub const METRICS: &[Metric] = &[
 ];
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn goal_bounds_are_inclusive() {
-        assert_eq!(Goal::AtLeast(2.0).is_met(20.0, Some(10.0), None), Some(true));
-        assert_eq!(Goal::AtLeast(2.0).is_met(19.0, Some(10.0), None), Some(false));
-        assert_eq!(Goal::AtMost(0.5).is_met(5.0, Some(10.0), None), Some(true));
-        assert_eq!(Goal::AtMost(0.5).is_met(6.0, Some(10.0), None), Some(false));
-        assert_eq!(Goal::AtMost(0.5).is_met(6.0, None, Some(1.0)), None);
-        assert_eq!(Goal::AtMostAbsolute(200.0).is_met(201.0, None, None), Some(false));
-        assert_eq!(Goal::None.is_met(1.0, Some(1.0), Some(1.0)), None);
-    }
-
-    #[test]
-    fn goal_can_be_met_relative_to_baseline() {
-        let goal = Goal::AtLeastOrNearBaseline(4.0, 0.85);
-        assert_eq!(goal.is_met(90.0, Some(50.0), Some(100.0)), Some(true));
-        assert_eq!(goal.is_met(80.0, Some(50.0), Some(100.0)), Some(false));
-        assert_eq!(goal.is_met(80.0, Some(20.0), Some(100.0)), Some(true));
-        let goal = Goal::AtMostOrNearBaseline(0.5, 1.3);
-        assert_eq!(goal.is_met(13.0, Some(20.0), Some(10.0)), Some(true));
-        assert_eq!(goal.is_met(14.0, Some(20.0), Some(10.0)), Some(false));
-    }
-
-    #[test]
-    fn formats_goals() {
-        assert_eq!(Goal::AtMost(1.0 / 3.0).label(), "≤ 1/3");
-        assert_eq!(Goal::AtMost(0.4).label(), "≤ 0.4");
-        assert_eq!(Goal::AtMost(1.0).label(), "≤ 1");
-        assert_eq!(Goal::AtLeast(1.7).label(), "≥ 1.7×");
-        assert_eq!(Goal::AtLeast(3.0).label(), "≥ 3×");
-        assert_eq!(Goal::AtMostOrNearBaseline(1.0 / 3.0, 1.3).label(), "≤ 1/3, or 1.3× the limit");
-    }
-
-    #[test]
-    fn metric_ids_are_unique_per_case() {
-        for (index, metric) in METRICS.iter().enumerate() {
-            let is_duplicate =
-                METRICS[..index].iter().any(|m| (m.case, m.id) == (metric.case, metric.id));
-            assert!(!is_duplicate, "{metric:?}");
-        }
-    }
-}
+mod tests;

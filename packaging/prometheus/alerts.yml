@@ -27,11 +27,37 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} misses gossip probes. Check its load and port 8301."
       - alert: ConsulPeeringDown
-        expr: consul_peering_healthy == 0
+        expr: consul_peering_healthy == 0 unless consul_peering_pending == 1
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "The peering {{ $labels.peer_name }} is not active. Run consul peering doctor."
+      - alert: ConsulPeeringTunnelDown
+        expr: >-
+          consul_peering_tunnel_up == 0 unless consul_peering_healthy == 0
+          unless consul_peering_suspended == 1 unless consul_peering_seconds_until_end == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The peering {{ $labels.peer_name }} has no tunnel. Run consul peering doctor in the outbound-only cluster."
+      - alert: ConsulPeeringEnding
+        expr: consul_peering_seconds_until_end > 0 < 7 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The peering {{ $labels.peer_name }} ends within a week. Run consul peering read."
+      - alert: ConsulPeeringEnded
+        expr: consul_peering_seconds_until_end == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The peering {{ $labels.peer_name }} is past its end date, so calls fail. Extend or delete it."
+      - alert: ConsulPeeringSuspended
+        expr: consul_peering_suspended == 1 unless consul_peering_seconds_until_end == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The peering {{ $labels.peer_name }} is suspended, so calls fail. Run consul peering read."
       - alert: ConsulImportedDataStale
         expr: consul_peering_seconds_since_proof > 60
         for: 1m

@@ -56,6 +56,9 @@ tests:
     input_series:
       - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="east"}', values: 0+0x90 }
       - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="west"}', values: 1+0x90 }
+      - { series: 'consul_peering_pending{job="a", instance="s1", peer_name="east"}', values: 0+0x90 }
+      - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="unused"}', values: 0+0x90 }
+      - { series: 'consul_peering_pending{job="a", instance="s1", peer_name="unused"}', values: 1+0x90 }
     alert_rule_test:
       - { alertname: ConsulPeeringDown, eval_time: 0m, exp_alerts: [] }
       - alertname: ConsulPeeringDown
@@ -428,3 +431,47 @@ tests:
           - exp_labels: { severity: warning, job: a }
             exp_annotations:
               summary: "The servers of a have not all been compared for three hours. Run consul operator raft compare."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_tunnel_up{job="a", instance="s1", peer_name="fine"}', values: 1+0x90 }
+      - { series: 'consul_peering_suspended{job="a", instance="s1", peer_name="fine"}', values: 0+0x90 }
+      - { series: 'consul_peering_seconds_until_end{job="a", instance="s1", peer_name="fine"}', values: 604800+0x90 }
+      - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="cut"}', values: 1+0x90 }
+      - { series: 'consul_peering_tunnel_up{job="a", instance="s1", peer_name="cut"}', values: 0+0x90 }
+      - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="down"}', values: 0+0x90 }
+      - { series: 'consul_peering_tunnel_up{job="a", instance="s1", peer_name="down"}', values: 0+0x90 }
+      - { series: 'consul_peering_seconds_until_end{job="a", instance="s1", peer_name="ending"}', values: 604799+0x90 }
+      - { series: 'consul_peering_tunnel_up{job="a", instance="s1", peer_name="ended"}', values: 0+0x90 }
+      - { series: 'consul_peering_suspended{job="a", instance="s1", peer_name="ended"}', values: 1+0x90 }
+      - { series: 'consul_peering_seconds_until_end{job="a", instance="s1", peer_name="ended"}', values: 0+0x90 }
+      - { series: 'consul_peering_tunnel_up{job="a", instance="s1", peer_name="paused"}', values: 0+0x90 }
+      - { series: 'consul_peering_suspended{job="a", instance="s1", peer_name="paused"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulPeeringTunnelDown, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulPeeringTunnelDown
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, peer_name: cut }
+            exp_annotations:
+              summary: "The peering cut has no tunnel. Run consul peering doctor in the outbound-only cluster."
+      - { alertname: ConsulPeeringEnding, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulPeeringEnding
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, peer_name: ending }
+            exp_annotations:
+              summary: "The peering ending ends within a week. Run consul peering read."
+      - { alertname: ConsulPeeringEnded, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulPeeringEnded
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, peer_name: ended }
+            exp_annotations:
+              summary: "The peering ended is past its end date, so calls fail. Extend or delete it."
+      - { alertname: ConsulPeeringSuspended, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulPeeringSuspended
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, peer_name: paused }
+            exp_annotations:
+              summary: "The peering paused is suspended, so calls fail. Run consul peering read."

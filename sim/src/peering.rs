@@ -79,6 +79,7 @@ pub(crate) async fn generate_token(cluster: ClusterClient) -> Result<Secret<Stri
         meta: Default::default(),
         server_external_addresses: Vec::new(),
         expires_in: None,
+        group: None,
     };
     Ok(cluster.operate(CALLER, request).await?.token)
 }
@@ -89,7 +90,8 @@ pub(crate) async fn establish(
 ) -> Result<(), RpcError> {
     cluster.command(CALLER, export(&EXPORTED)).await?;
     let (peer_name, partition, meta) = (PEER.into(), default_name(), Default::default());
-    let request = Establish { peer_name, partition, peering_token, meta, one_way: false };
+    let request =
+        Establish { peer_name, partition, peering_token, meta, one_way: false, group: None };
     cluster.operate(CALLER, request).await
 }
 

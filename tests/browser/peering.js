@@ -77,6 +77,19 @@ test("the token dialog previews and adds exports and intentions, but overrides n
   assertNoPageErrors();
 });
 
+test("a peer joins and leaves a group on its page", async () => {
+  const path = "/v1/operator/peering-group/cluster-02";
+  const page = await open({ width: 360, height: 640 });
+  await page.goto(first.page("peers/cluster-02/terms"));
+  await page.getByLabel("Name of group").fill("customers");
+  await page.getByRole("button", { name: "Set group" }).click();
+  await first.waitFor(path, (status) => status.Group === "customers");
+  await page.getByText("Leave the group").click();
+  await page.getByRole("button", { name: "Remove from group" }).click();
+  await first.waitFor(path, (status) => !status.Group);
+  assertNoPageErrors();
+});
+
 test("a peer's page changes its terms, overwrites no other change, and suspends and resumes", async () => {
   const path = "/v1/operator/peering-terms/cluster-02";
   const page = await open({ width: 360, height: 640 });

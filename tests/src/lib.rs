@@ -10,6 +10,7 @@
 //! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
 //! - `mesh` runs services with sidecars and gateways, as Envoy or as the built-in proxy.
 //! - `namespace` runs a test in a network namespace of its own, and `hosts` adds hosts to it.
+//! - `link` joins two hosts by a slow, distant or lossy link.
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough` and `storm` are the long scenarios: the documented tutorial and crash recovery.
 //! - `quick_start` runs the documented set-up commands on six hosts, and `outbound` those of a site
@@ -34,6 +35,7 @@ pub mod ecosystem;
 pub mod failover;
 pub mod hosts;
 pub mod http;
+pub mod link;
 pub mod lint;
 pub mod log;
 pub mod mesh;

@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use futures_util::{TryStreamExt, stream};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::cost::measure_local_check;
 use super::pair::IMPORTED;
@@ -17,7 +17,7 @@ use crate::server::Server;
 
 const PEERS: usize = 1_000;
 const SMOKE_TEST_PEERS: usize = 2;
-const CONCURRENT_PEERINGS: usize = 8;
+pub(super) const CONCURRENT_PEERINGS: usize = 8;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let hub = harness.start_empty(target, "").await?;
@@ -35,7 +35,9 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let count = if harness.is_smoke_test() { SMOKE_TEST_PEERS } else { PEERS };
     let peers: Vec<String> = (0..count).map(|number| format!("peer-{number}")).collect();
     stream::iter(peers.iter().map(Ok))
-        .try_for_each_concurrent(CONCURRENT_PEERINGS, |name| add_peer(&hub, &spokes, name))
+        .try_for_each_concurrent(CONCURRENT_PEERINGS, |name| {
+            add_peer(&hub, &spokes, name, json!({ "PeerName": name }))
+        })
         .await?;
     export_services_to(&[exported.name], &peers, &hub).await?;
     wait_for_peers(&spokes, &peers, exported, "passing").await?;
@@ -64,16 +66,22 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     ])
 }
 
-async fn add_peer(hub: &Server, spokes: &Server, name: &str) -> Result<(), String> {
+/// Peers the new partition `name` with the hub, using the token that `request` yields.
+pub(super) async fn add_peer(
+    hub: &Server,
+    spokes: &Server,
+    name: &str,
+    request: Value,
+) -> Result<(), String> {
     spokes.request_json("PUT", "/v1/partition", &json!({ "Name": name }).to_string()).await?;
-    let request = json!({ "PeerName": name }).to_string();
+    let request = request.to_string();
     let token = hub.request_with_retry("POST", "/v1/peering/token", &request).await?.json;
     let request = json!({ "PeerName": "exporting", "Partition": name, "PeeringToken": token["PeeringToken"] });
     spokes.request_json("POST", "/v1/peering/establish", &request.to_string()).await.map(drop)
 }
 
 /// Waits until the first instance has `status` at every peer.
-async fn wait_for_peers(
+pub(super) async fn wait_for_peers(
     spokes: &Server,
     peers: &[String],
     fleet: Fleet,

@@ -22,13 +22,23 @@ pub(super) fn run(harness: &Harness, target: &Target) -> Result<Measurements, St
     if !String::from_utf8_lossy(&version.stdout).contains("Proconsul") {
         return Ok(Vec::new());
     }
+    let [seconds] = run_in_namespaces(harness, &["quick-start"], consul)?;
+    Ok(vec![("total", seconds)])
+}
+
+/// Runs `bench ARGUMENTS CONSUL` in new namespaces, and returns the number on each of its lines.
+pub(super) fn run_in_namespaces<const N: usize>(
+    harness: &Harness,
+    arguments: &[&str],
+    consul: &Path,
+) -> Result<[f64; N], String> {
+    let consul = consul.canonicalize().map_err(|e| format!("{}: {e}", consul.display()))?;
     let mut command = namespace::unprivileged_launcher()?;
-    command.arg(&harness.bench_binary).arg("quick-start");
-    command.arg(consul.canonicalize().map_err(describe_error)?).env("TMPDIR", &harness.data);
+    command.arg(&harness.bench_binary).args(arguments).arg(consul).env("TMPDIR", &harness.data);
     let output = command.output().map_err(|error| format!("cannot start unshare: {error}"))?;
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|out| String::from_utf8_lossy(out));
-    let seconds = stdout.trim().parse().map_err(|_| format!("{stdout}{stderr}"))?;
-    Ok(vec![("total", seconds)])
+    let numbers: Vec<f64> = stdout.lines().map_while(|line| line.parse().ok()).collect();
+    numbers.try_into().map_err(|_| format!("{stdout}{stderr}"))
 }
 
 /// Runs the quick start in the child process. Panics if a command fails.

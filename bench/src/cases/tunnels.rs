@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::Duration;
 
 use product_tests::agent::consul_command;
@@ -36,9 +37,7 @@ const MAX_ATTEMPTS: usize = 100;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let Target::Consul(_, binary) = target else { return Ok(Vec::new()) };
-    let help = consul_command(binary).args(["peering", "establish", "-help"]).output();
-    let help = help.map_err(|error| format!("{}: {error}", binary.display()))?;
-    if !String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-one-way") {
+    if !is_supported(binary)? {
         return Ok(Vec::new());
     }
     let service = harness.start(&Target::Baseline).await?;
@@ -58,6 +57,24 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         ("distant", far_stream),
         ("site", memory),
     ])
+}
+
+pub(super) fn is_supported(binary: &Path) -> Result<bool, String> {
+    let help = consul_command(binary).args(["peering", "establish", "-help"]).output();
+    let help = help.map_err(|error| format!("{}: {error}", binary.display()))?;
+    Ok(String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-one-way"))
+}
+
+/// Returns a tunnel's request rate, and the MB per second of one stream on a distant tunnel.
+pub(super) async fn measure_fast_link(
+    harness: &Harness,
+    target: &Target,
+) -> Result<[f64; 2], String> {
+    let service = harness.start(&Target::Baseline).await?;
+    let start = |link| Box::pin(Pair::start(harness, target, service.ports.http, link));
+    let [rate, ..] = start(Link::Tunnel).await?.measure(harness).await?;
+    let distant = start(Link::DistantTunnel).await?;
+    Ok([rate, distant.throughput(harness, DISTANT_RESPONSE_BYTES).await?])
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -82,8 +82,19 @@ impl Host {
         // Bash replaces itself with a simple command, so that signals reach the command.
         command.args(["env", "-C"]).arg(&self.home).args(["bash", "--norc", "-c", line]);
         command.env_clear().env("HOME", &self.home);
-        command.env("PATH", format!("{}:{path}", self.scratch.path("bin").display()));
+        let shared = self.scratch.path("bin");
+        command.env("PATH", format!("{}:{}:{path}", self.bin_dir().display(), shared.display()));
         command
+    }
+
+    /// Makes `consul` another binary than the one under test, on this host only.
+    pub fn use_binary(&self, consul: &Path) {
+        fs::create_dir(self.bin_dir()).unwrap();
+        std::os::unix::fs::symlink(consul, self.bin_dir().join("consul")).unwrap();
+    }
+
+    fn bin_dir(&self) -> PathBuf {
+        self.home.with_extension("bin")
     }
 
     /// Starts a shell line and returns at once.

@@ -11,7 +11,7 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use wire::peering::PeeringTrustBundle;
 use wire::type_url::{EXPORTED_SERVICE, TRUST_BUNDLE};
 
-use crate::fake_acceptor::MockAcceptor;
+use crate::fake_acceptor::{MockAcceptor, encode_token};
 use crate::guarded::GuardedCluster;
 
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
@@ -146,4 +146,18 @@ async fn next_dial_trusts_roots_received_from_peer() {
     session.subscribe(EXPORTED_SERVICE).await;
     guarded.wait_for_peering_error("gamma", "ACTIVE", "");
     guarded.assert_unaffected(64);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn silent_addresses_leave_time_for_the_last_one() {
+    let guarded = GuardedCluster::start("race");
+    let root = generate_root();
+    let leaf = issue_leaf(&root, 0);
+    let (mut acceptor, _) = start_tls_acceptor(&leaf).await;
+    let silent = [(); 5].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses = silent.iter().map(|it| it.local_addr().unwrap()).chain([acceptor.address]);
+    let addresses: Vec<String> = addresses.map(|it| it.to_string()).collect();
+    let token = encode_token(&addresses, vec![root.root.root_cert.clone()], &leaf.server_name);
+    guarded.establish("gamma", &token).unwrap();
+    drop(acceptor.next_stream().await);
 }

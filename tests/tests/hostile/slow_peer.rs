@@ -192,12 +192,16 @@ async fn times_out_on_silent_acceptor() {
     let guarded = GuardedCluster::start("black-hole");
     let black_hole = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = black_hole.local_addr().unwrap().to_string();
-    let token = encode_token(std::slice::from_ref(&address), Vec::new(), "");
+    // The first address may have used the secret, so the second does not get it.
+    let second = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addresses = [address.clone(), second.local_addr().unwrap().to_string()];
+    let token = encode_token(&addresses, Vec::new(), "");
     let message = guarded.establish("gamma", &token).expect_err("taken");
     assert!(
         message.contains("timed out; check that the address is reachable from this server"),
         "{message}"
     );
+    assert!(message.starts_with("1 error") && message.contains("may have used"), "{message}");
     assert!(
         message.contains("ports.grpc_tls (8503") && message.contains("ports.grpc = 8502"),
         "{message}"

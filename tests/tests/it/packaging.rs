@@ -225,8 +225,14 @@ fn cluster_dashboard_and_alerts_use_only_metrics_that_a_leader_exports() {
     let dashboard = read("grafana/cluster.json");
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
     // The test above covers the metrics of the peering dashboard.
-    let metrics = &metric_names(&(dashboard + &read("prometheus/alerts.yml")))
+    let mut metrics = &metric_names(&(dashboard + &read("prometheus/alerts.yml")))
         - &metric_names(&read("grafana/peering.json"));
+    // The other gauges of a peering need terms or a tunnel, so only their definition is checked.
+    let reference = std::fs::read_to_string(project::path("docs/reference/metrics.md")).unwrap();
+    metrics.retain(|name| {
+        let gauge = name.strip_prefix("consul_peering_");
+        gauge.is_none_or(|it| !reference.contains(&format!("| `peering.{it}` | gauge |")))
+    });
     assert!(metrics.len() > 10, "{metrics:?}");
 
     let scratch = Scratch::new("cluster-dashboard").unwrap();

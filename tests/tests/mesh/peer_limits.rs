@@ -286,3 +286,73 @@ fn limits_page_continues_the_mesh_gateway_page() {
     let commands = page::run(format!("{setup}{}", page::read("docs/peering/limits.md")));
     assert!(commands > 15, "only {commands} commands were run");
 }
+
+/// Runs a command, and returns its standard output.
+fn run(cluster: &MeshCluster, command: &str) -> Result<String, String> {
+    let output = cluster.agent().cli(&command.split(' ').collect::<Vec<_>>())?;
+    let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    if output.status.success() { Ok(text) } else { Err(format!("{output:?}")) }
+}
+
+#[test]
+fn customer_has_its_groups_terms_from_the_first_call_and_no_access_after_leaving() {
+    let scratch = Scratch::new("peer-group").unwrap();
+    let [hub, west, north] =
+        ["east", "west", "north"].map(|it| ClusterSpec::new(it).start(&scratch));
+    let gateways = Proxy::ALL
+        .map(|proxy| hub.start_gateway(&GatewaySpec::mesh().id(&format!("{proxy:?}")), proxy));
+    let hub = Exporter::new(hub, &["group:customers"]);
+    let terms =
+        format!("peering terms set -name group:customers -max-connections {MAX_CONNECTIONS}");
+    mesh::wait("the group has terms", || run(&hub.cluster, &terms));
+    let report = run(&hub.cluster, "peering doctor").unwrap();
+    assert!(report.contains("the group has no members"), "{report}");
+
+    let join = |customer: &MeshCluster| {
+        let generate = format!("peering generate-token -name {} -group customers", customer.name);
+        mesh::wait("the customer is peered", || {
+            let token = run(&hub.cluster, &generate)?;
+            run(customer, &format!("peering establish -name east -peering-token {token}"))
+        });
+        TlsClient::as_service(customer, "web")
+    };
+    let as_north = join(&north);
+    let as_west = join(&west);
+    let paths = |client, peer| {
+        let all = gateways.iter().flat_map(|gateway| hub.paths(client, gateway.port, peer));
+        all.collect::<Vec<_>>()
+    };
+    let leaving = paths(&as_west, "west");
+    let staying = paths(&as_north, "north");
+    for path in &leaving {
+        let _held = mesh::wait("the first calls succeed", || path.open_many(MAX_CONNECTIONS));
+        assert!(path.call().is_err(), "{} is unlimited", path.server_name);
+    }
+    for path in leaving.iter().chain(&staying) {
+        mesh::wait("a member's call succeeds", || path.call());
+    }
+    let import = "/v1/health/service/db-envoy?peer=east";
+    let imported = west.wait_for(import, |rows| rows[0].is_object());
+    let known = json!([imported, west.get("/v1/peering/east")]).to_string();
+    assert!(!known.contains("customers"), "{known}");
+    let report = format!("{:?}", run(&hub.cluster, "peering doctor -name group:customers"));
+    assert!(report.contains("west") && report.contains("north"), "{report}");
+
+    // Without limits, a TCP call under another member's server name passes the gateways. It shows
+    // whether the sidecars refuse a former member too.
+    run(&hub.cluster, "peering terms delete -name group:customers").unwrap();
+    let mut borrowed = paths(&as_west, "north");
+    borrowed.retain(|path| !path.is_http);
+    for path in &borrowed {
+        mesh::wait("the sidecar admits a member", || path.call());
+    }
+    run(&hub.cluster, "peering terms set -name west -group unset").unwrap();
+    west.wait_for(import, |rows| rows[0].is_null());
+    for path in leaving.iter().chain(&borrowed) {
+        mesh::wait_eq("the former member is refused", true, || Ok(path.call().is_err()));
+    }
+    for path in &staying {
+        mesh::wait("the other member's call succeeds", || path.call());
+    }
+    assert!(leaving.iter().chain(&borrowed).all(|path| path.call().is_err()));
+}

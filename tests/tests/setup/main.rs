@@ -13,6 +13,7 @@ mod host_tokens;
 mod init_and_join;
 mod install;
 mod join_tokens;
+mod links;
 mod old_files;
 mod operation;
 mod outbound;

@@ -1,5 +1,6 @@
 //! Outbound-only clusters: docs/peering/outbound.md as written, and the calls in both directions.
 
+mod changes;
 mod faults;
 mod isolation;
 mod services;

@@ -36,6 +36,7 @@ pub(super) enum Part {
     Gate,
     Consul,
     Upgrade,
+    Links,
     Package,
     Fleet,
     Ecosystem,
@@ -50,11 +51,12 @@ pub(super) enum Part {
 }
 
 /// The parts with their names, in the order in which they run.
-const PARTS: [(Part, &str); 15] = [
+const PARTS: [(Part, &str); 16] = [
     (Part::Linters, "linters"),
     (Part::Gate, "gate"),
     (Part::Consul, "consul"),
     (Part::Upgrade, "upgrade"),
+    (Part::Links, "links"),
     (Part::Package, "package"),
     (Part::Fleet, "fleet"),
     (Part::Ecosystem, "ecosystem"),

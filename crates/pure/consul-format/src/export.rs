@@ -132,6 +132,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         TableId::Ca => mesh::write_ca(writer),
         TableId::Peerings => mesh::write_peerings(writer),
         TableId::PeeringTerms => mesh::note_peering_terms(writer),
+        TableId::PeerGroups => mesh::note_peer_groups(writer),
         TableId::Removals => note_denials(writer),
         TableId::FormerPeers => note_former_peers(writer),
         TableId::Farewells => mesh::note_peering_tombstones(writer),
@@ -163,6 +164,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::ChecksByStatus
         | TableId::NodesById
         | TableId::PeeringsById
+        | TableId::PeerGroupMembers
         | TableId::AclPolicyNames
         | TableId::AclRoleNames
         | TableId::AclTokenIds

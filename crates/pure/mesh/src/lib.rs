@@ -43,6 +43,7 @@ pub mod access_log;
 pub mod builtin;
 mod choose;
 pub mod failover;
+pub mod flow_control;
 pub mod traffic;
 
 // Authorization for the API and the CLI.

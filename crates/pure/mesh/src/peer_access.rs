@@ -216,8 +216,12 @@ fn peer_rules<'e>(
     destination: &Service,
     peer: &PeerName,
 ) -> Vec<Rule> {
+    let own_group = state::peer_groups::group_of(reader, &destination.tenancy.partition, peer);
+    let members = |group: &str| {
+        if own_group.as_deref() == Some(group) { vec![peer.clone()] } else { Vec::new() }
+    };
     let for_peer = |entry: &ServiceIntentions| {
-        let expanded = expand_groups(entry, reader, || vec![GroupMember::peer(peer)]);
+        let expanded = expand_groups(entry, reader, members, || vec![GroupMember::peer(peer)]);
         let mut entry = expanded.unwrap_or_else(|| entry.clone());
         entry.sources.retain(|source| source.peer.matches(peer));
         ConfigEntry::ServiceIntentions(entry)
@@ -265,7 +269,7 @@ fn describe(rule: &Rule) -> String {
     };
     format!(
         "that would override the {kind} of {}; edit service-intentions {:?}, where the source is \
-         the peer or its sameness group, or omit this caller",
+         the peer, its peer group or its sameness group, or omit this caller",
         rule.short_name(),
         rule.destination
     )

@@ -135,17 +135,21 @@ impl Trust {
     /// peer also claims. Several peerings with the same remote partition yield one bundle that
     /// holds their common roots.
     pub fn inbound_bundles(&self) -> Vec<TrustBundle> {
-        let peer_bundles = self.caller_bundles().filter(|bundle| {
-            !self.is_local(&bundle.trust_domain)
-                && !is_ambiguous(&self.bundles_for_trust_domain(&bundle.trust_domain))
-        });
+        let mut claims = BTreeMap::<String, Vec<&TrustBundle>>::new();
+        for bundle in self.caller_bundles() {
+            claims.entry(bundle.trust_domain.to_ascii_lowercase()).or_default().push(bundle);
+        }
+        claims.retain(|domain, claims| !self.is_local(domain) && !is_ambiguous(claims));
         let mut bundles = vec![TrustBundle::clone(&self.local)];
-        for bundle in peer_bundles {
-            let is_same = |existing: &&mut TrustBundle| {
-                existing.trust_domain.eq_ignore_ascii_case(&bundle.trust_domain)
-                    && exported_partition(existing).eq_ignore_ascii_case(exported_partition(bundle))
-            };
-            match bundles.iter_mut().skip(1).find(is_same) {
+        let mut positions = BTreeMap::<(String, String), usize>::new();
+        for bundle in self.caller_bundles() {
+            let domain = bundle.trust_domain.to_ascii_lowercase();
+            if !claims.contains_key(&domain) {
+                continue;
+            }
+            let origin = (domain, exported_partition(bundle).to_ascii_lowercase());
+            let position = *positions.entry(origin).or_insert(bundles.len());
+            match bundles.get_mut(position) {
                 Some(existing) => existing.root_pems.retain(|root| bundle.root_pems.contains(root)),
                 None => bundles.push(bundle.clone()),
             }
@@ -213,8 +217,12 @@ impl Trust {
     }
 
     fn bundles_for_trust_domain(&self, trust_domain: &str) -> Vec<&TrustBundle> {
-        self.caller_bundles()
-            .filter(|bundle| bundle.trust_domain.eq_ignore_ascii_case(trust_domain))
+        // This runs for each call from a peer, so only the matching bundles are looked up by name.
+        self.peers
+            .iter()
+            .filter(|(_, bundle)| bundle.trust_domain.eq_ignore_ascii_case(trust_domain))
+            .filter(|(peer, _)| self.callers.contains(*peer))
+            .map(|(_, bundle)| &**bundle)
             .collect()
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 pub use change::{IntentionChange, IntentionError, normalize_keeping_legacy_fields};
-pub use groups::expand_groups;
+pub use groups::{DERIVED_DENIAL, expand_groups};
 use serde::{Deserialize, Serialize};
 
 const WILDCARD: &str = "*";

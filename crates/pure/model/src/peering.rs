@@ -9,11 +9,13 @@
 //! peering is read.
 
 mod aliases;
+mod announcement;
 mod diagnosis;
 mod dialer_cluster;
 mod finding;
 mod former_peer;
 mod freshness;
+mod group;
 pub mod headers;
 mod name;
 mod route;
@@ -29,6 +31,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 pub use aliases::DatacenterAliases;
+pub use announcement::{ANNOUNCED_ADDRESS, announced_address};
 pub use diagnosis::{Diagnosis, ServiceHealth, Step, Verdict};
 pub use dialer_cluster::DialerCluster;
 pub use finding::{
@@ -36,7 +39,11 @@ pub use finding::{
 };
 pub use former_peer::FormerPeer;
 pub use freshness::{Freshness, LiveStatus};
-pub use name::{InvalidPeerName, validate_name};
+pub use group::{GroupStatus, MemberTerms, required_to_set_group};
+pub use name::{
+    InvalidGroupName, InvalidPeerName, group_reference, referenced_group, validate_group,
+    validate_name,
+};
 pub use route::PeerRoute;
 pub use switch::PeeringEnabled;
 pub use terms::{InvalidTerms, PeeringTerms, Period, PeriodStatus, parse_end_date};

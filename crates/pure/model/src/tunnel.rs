@@ -20,6 +20,12 @@ pub struct TunnelStatus {
     pub streams: u32,
     /// Round-trip time of the fastest tunnel.
     pub round_trip_micros: Option<u64>,
+    /// Bytes per second that the tunnels send, while the link to the peer is full.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_send_rate: Option<u64>,
+    /// Bytes per second that the tunnels receive, while the link from the peer is full.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_receive_rate: Option<u64>,
     /// At a site, the number of the hub's gateways that it has a tunnel to.
     pub gateways_met: u32,
     /// At a site, the number of gateways that the hub announces. Some may be down, or be Envoy.
@@ -55,7 +61,7 @@ string_enum! {
         Unknown = "",
         /// The forward proxy's URL is invalid, or the proxy does not respond.
         ProxyUnreachable = "proxy-unreachable",
-        /// The forward proxy responds with status 407.
+        /// The forward proxy responds with status 401 or 407.
         ProxyUnauthorized = "proxy-unauthorized",
         ProxyRefused = "proxy-refused",
         HubUnreachable = "hub-unreachable",

@@ -309,6 +309,10 @@ impl Link {
         self.phase != Phase::Running || self.importer.is_ready()
     }
 
+    pub const fn set_follows_addresses(&mut self, follows: bool) {
+        self.status.follows_addresses = follows;
+    }
+
     pub const fn set_may_need_grpc_port(&mut self, may_need: bool) {
         self.status.may_need_grpc_port = may_need;
     }

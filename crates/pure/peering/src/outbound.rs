@@ -6,7 +6,7 @@ use model::{
     CheckServiceNode, HealthCheck,
     peering::{TUNNEL_CHECK_ID, UNREACHABLE_HOST, is_outbound_only},
 };
-use state::{Reader, query::PeeringGet};
+use state::{Reader, query::PeeringGet, tunnels::retain_carriers};
 
 /// Returns the gateways that the synthetic proxies for `peer` are built from. The address of an
 /// outbound-only gateway is replaced, because in the peer's network it may belong to another host.
@@ -16,12 +16,15 @@ pub(crate) fn exported_gateways(
     peer: &str,
     mut gateways: Vec<CheckServiceNode>,
 ) -> Vec<CheckServiceNode> {
+    let row = reader.store().query(&PeeringGet { partition: partition.into(), name: peer.into() });
+    if let Some(row) = &row {
+        retain_carriers(row, &mut gateways);
+    }
     if gateways.iter().any(|gateway| !is_outbound_only(&gateway.service)) {
         gateways.retain(|gateway| !is_outbound_only(&gateway.service));
         return gateways;
     }
-    let query = PeeringGet { partition: partition.into(), name: peer.into() };
-    let has_tunnels = reader.store().query(&query).is_some_and(|row| row.dials_tunnel());
+    let has_tunnels = row.is_some_and(|row| row.dials_tunnel());
     for gateway in &mut gateways {
         let service = Arc::make_mut(&mut gateway.service);
         service.address = UNREACHABLE_HOST.into();

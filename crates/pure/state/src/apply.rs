@@ -21,6 +21,7 @@ mod derived_indexes;
 pub(crate) mod former_peers;
 pub mod gateway_verification;
 pub mod gossip_keyring;
+pub mod group_membership;
 pub mod host_services;
 pub mod hosts;
 mod import;
@@ -68,7 +69,10 @@ pub use config::config_write_error;
 pub use import::MAX_IMPORT_BYTES;
 pub use import_budget::MAX_PEER_BYTES;
 
-use self::transaction::Transaction;
+use self::{
+    awaited_nodes::force_leave, peering::put_trust_bundle, tenancy::put_partition,
+    transaction::Transaction,
+};
 use crate::{
     ApplyError, Command, Envelope, Reply, Store,
     apply_version::{REMOVALS_VERSION, VIRTUAL_IPS_VERSION},
@@ -210,9 +214,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::ServiceExportDelete { tenancy, name, cas } => {
             service_exports::delete(tx, tenancy, name, *cas)
         }
-        Command::PartitionPut { partition, create } => {
-            tenancy::put_partition(tx, partition, *create)
-        }
+        Command::PartitionPut { partition, create } => put_partition(tx, partition, *create),
         Command::PartitionDelete { name } => tenancy::delete_partition(tx, name),
         Command::NamespacePut { namespace, create } => {
             acl::put_namespace_with_policy(tx, namespace, *create)
@@ -223,8 +225,8 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::CaInitialise(ca) => Ok(ca::initialize(tx, ca)),
         Command::CaReplace { ca, index } => Ok(ca::replace(tx, ca, *index)),
-        Command::PeeringGenerate { peering, establishment, expires_at } => {
-            peering::generate_token(tx, peering, establishment, *expires_at)
+        Command::PeeringGenerate { peering, establishment, expires_at, group } => {
+            peering::generate_token(tx, peering, establishment, *expires_at, group.as_ref())
         }
         Command::PeeringTermsPut { terms, cas } => peering_terms::put(tx, terms, *cas),
         Command::PeeringExchange { id, establishment, pending } => {
@@ -235,13 +237,16 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::PeeringDialer { id, dialer } => Ok(peering::put_dialer(tx, id, dialer.as_ref())),
         Command::PeeringRoute { id, route } => Ok(peering::put_route(tx, id, route.as_ref())),
-        Command::PeeringEstablish { peering, active } => peering::establish(tx, peering, active),
+        Command::PeeringEstablish { peering, active, group } => {
+            peering::establish(tx, peering, active, group.as_ref())
+        }
+        Command::PeerGroupPut { partition, name, group } => {
+            Ok(group_membership::put(tx, partition, name, group.as_ref()))
+        }
         Command::PeeringDelete { partition, name } => Ok(peering::delete(tx, partition, name)),
         Command::PeeringTerminate { id, epoch } => Ok(peering::terminate(tx, id, *epoch)),
         Command::PeeringCleanup { id } => Ok(peering::cleanup(tx, id)),
-        Command::TrustBundlePut { id, epoch, bundle } => {
-            peering::put_trust_bundle(tx, id, *epoch, bundle)
-        }
+        Command::TrustBundlePut { id, epoch, bundle } => put_trust_bundle(tx, id, *epoch, bundle),
         Command::PeerRemovalsPut { id, epoch, hosts } => peer_removals::put(tx, id, *epoch, hosts),
         Command::PeeringAddresses { id, epoch, addresses } => {
             peering::put_addresses(tx, id, *epoch, addresses)
@@ -273,9 +278,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::NodesAwait { nodes, grace } => Ok(awaited_nodes::await_nodes(tx, nodes, *grace)),
         Command::NodesExpire => Ok(awaited_nodes::expire(tx)),
-        Command::NodeForceLeave { partition, node } => {
-            Ok(awaited_nodes::force_leave(tx, partition, node))
-        }
+        Command::NodeForceLeave { partition, node } => Ok(force_leave(tx, partition, node)),
         Command::AgentCa(change) => Ok(agent_ca::apply(tx, change)),
         Command::HostTokensRotate(step) => token_rotation::apply(tx, step),
         Command::GossipKeyring(keyring) => Ok(gossip_keyring::put(tx, keyring)),

@@ -37,6 +37,10 @@ pub(crate) const CONFINED_REMOVALS_VERSION: u32 = 10;
 /// First version with peering terms, and with peering tokens that expire.
 pub const TERMS_VERSION: u32 = 9;
 
+/// First version in which peer groups have members and terms. A config entry could always name a
+/// group, without effect.
+pub const PEER_GROUPS_VERSION: u32 = 10;
+
 /// First version in which a restore keeps ended peering tokens, lifted terms and deletions.
 pub(crate) const PEERING_HISTORY_VERSION: u32 = 10;
 
@@ -46,6 +50,9 @@ pub(crate) const PARTITION_ACLS_VERSION: u32 = 10;
 
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
+
+/// First version in which a site keeps its tunnels beside a gateway that peers can dial.
+pub(crate) const MIXED_GATEWAYS_VERSION: u32 = 10;
 
 /// First version that stores the gossip keyring.
 pub(crate) const GOSSIP_KEYRING_VERSION: u32 = 9;
@@ -215,11 +222,24 @@ commands! {
     GatewayTunnelsPut since 9,
     PeeringTunnel since 9,
     CompareState since 9,
+    PeerGroupPut since 10,
 }
 
 impl Command {
     /// Returns the apply version that introduced the command, or a feature that it uses.
     pub fn since(&self) -> u32 {
+        let has_peer_group = match self {
+            Self::PeeringGenerate { group, .. } | Self::PeeringEstablish { group, .. } => {
+                group.is_some()
+            }
+            Self::PeeringTermsPut { terms, .. } => {
+                model::peering::referenced_group(&terms.name).is_some()
+            }
+            _ => false,
+        };
+        if has_peer_group {
+            return PEER_GROUPS_VERSION;
+        }
         if matches!(self, Self::Acl(command) if command.spans_namespaces()) {
             return PARTITION_ACLS_VERSION;
         }

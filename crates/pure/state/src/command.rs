@@ -209,6 +209,9 @@ pub enum Command {
         establishment: Secret<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expires_at: Option<Timestamp>,
+        /// The peer group to join. `None` leaves the membership unchanged.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        group: Option<Str>,
     },
     /// Exchanges the single-use establishment secret for a stream secret. The stream secret stays
     /// pending until the dialer opens a stream with it, because the response that carries it may be
@@ -247,6 +250,9 @@ pub enum Command {
         peering: StoredPeering,
         /// Secret used to open streams.
         active: Secret<String>,
+        /// The peer group to join. `None` leaves the membership unchanged.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        group: Option<Str>,
     },
     /// Marks a peering for deletion and removes its secrets. [`Self::PeeringCleanup`] removes the
     /// imported data.
@@ -429,6 +435,8 @@ pub enum Command {
     },
     /// Writes a peer's terms, or deletes them if empty. Replies `Bool(false)` on a `cas` mismatch.
     PeeringTermsPut { terms: PeeringTerms, cas: Option<u64> },
+    /// Sets or clears a peer's group. Replies `Bool(false)` unless it has a live peering.
+    PeerGroupPut { partition: Str, name: PeerName, group: Option<Str> },
     /// Writes the agent CA. Replies `Bool(false)` if nothing changes.
     AgentCa(model::agent_ca::AgentCaChange),
     /// Writes the gossip keyring. Replies `Bool(false)` unless it is the next revision.

@@ -217,12 +217,23 @@ impl PartitionExports<'_, '_> {
     /// Returns the consuming peers of each name as the entry spells it, without expanding `*`.
     /// Suspended peers are included.
     pub fn peers_by_pattern(&self) -> BTreeMap<QualifiedName, BTreeSet<PeerName>> {
+        let expand =
+            |name: &PeerName| crate::peer_groups::expand(self.reader, self.partition, name);
+        let mut patterns = self.consumers_by_pattern();
+        for peers in patterns.values_mut() {
+            *peers = peers.iter().flat_map(expand).collect();
+        }
+        patterns
+    }
+
+    /// Like [`Self::peers_by_pattern`], but a peer group stays `group:NAME`.
+    pub fn consumers_by_pattern(&self) -> BTreeMap<QualifiedName, BTreeSet<PeerName>> {
         let mut resolver = ConsumerResolver::new(self.reader, self.partition);
         let mut patterns: BTreeMap<QualifiedName, BTreeSet<PeerName>> = BTreeMap::new();
         for export in self.services() {
             let pattern =
                 QualifiedName { namespace: export.namespace.clone(), name: export.name.clone() };
-            let peers = resolver.listed_members(export).into_iter().map(|member| member.peer);
+            let peers = resolver.named_peers(export).into_iter();
             patterns.entry(pattern).or_default().extend(peers.filter(|peer| !peer.is_local()));
         }
         patterns
@@ -264,6 +275,20 @@ impl PartitionExports<'_, '_> {
         };
         let mut exports = self.services().iter().filter(covers);
         !name.is_consul() && exports.any(|export| resolver.members(export).contains(&consumer))
+    }
+
+    /// Returns the rows of [`Self::resolved`] that `peer` consumes, without the other consumers.
+    pub(crate) fn resolved_for(&self, peer: &PeerName) -> Vec<ResolvedExport> {
+        if peer.is_local() {
+            return Vec::new();
+        }
+        let row = |name: QualifiedName| ResolvedExport {
+            service: name.name,
+            partition: self.partition.into(),
+            namespace: name.namespace,
+            consumers: Consumers { peers: BTreeSet::from([peer.clone()]), ..Consumers::default() },
+        };
+        self.to_peer(peer).into_iter().map(row).collect()
     }
 
     /// Returns every exported service with its consumers, with `*` expanded.

@@ -55,6 +55,7 @@ mod store;
 pub mod table_view;
 
 pub mod feed;
+pub mod peer_groups;
 
 mod apply;
 mod backfill;
@@ -92,15 +93,15 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, gossip_keyring, host_services, hosts, join, migration, node_ids,
-    peer_removals, peering, peering_outages, peering_tombstones, removals, restore, restore_access,
-    route_status, tenancy, tombstones,
+    gateway_verification, gossip_keyring, group_membership, host_services, hosts, join, migration,
+    node_ids, peer_removals, peering, peering_outages, peering_tombstones, removals, restore,
+    restore_access, route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{
-    APPLY_VERSION, IMPORT_PATCHES_VERSION, REMOVALS_VERSION, RUNNING_TIME_VERSION, TERMS_VERSION,
-    TUNNELS_VERSION, UNVERIFIED_GATEWAYS_VERSION, VAULT_CA_VERSION, WALL_CLOCK_VERSION,
-    WRITTEN_CA_CONFIG_VERSION,
+    APPLY_VERSION, IMPORT_PATCHES_VERSION, PEER_GROUPS_VERSION, REMOVALS_VERSION,
+    RUNNING_TIME_VERSION, TERMS_VERSION, TUNNELS_VERSION, UNVERIFIED_GATEWAYS_VERSION,
+    VAULT_CA_VERSION, WALL_CLOCK_VERSION, WRITTEN_CA_CONFIG_VERSION,
 };
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,

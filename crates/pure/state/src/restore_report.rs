@@ -74,6 +74,8 @@ enum Change {
     TokenLost,
     Suspended,
     Terms,
+    Grouped,
+    Ungrouped,
     Exports,
     Intentions,
 }
@@ -95,6 +97,11 @@ impl Change {
             Self::TokenLost => "peers whose unused token stops working",
             Self::Suspended => "peers that the snapshot suspends",
             Self::Terms => "peers that get the snapshot's terms",
+            Self::Grouped => "peers that join the snapshot's group",
+            Self::Ungrouped => {
+                "peers that leave or stay out of their group, without its terms and denials (add \
+                 them with consul peering terms set -group)"
+            }
             Self::Exports => "peers whose exports change",
             Self::Intentions => "peers whose intentions change",
         }
@@ -107,6 +114,7 @@ impl Change {
 /// # Errors
 /// Fails if the restore would be rejected.
 pub fn peer_changes(archive: Store, running: &Store) -> Result<Vec<String>, ApplyError> {
+    let saved_groups = archive.peer_groups.clone();
     let restored = preview(archive, running)?;
     let old_grants = grants(running);
     let new_grants = grants(&restored);
@@ -134,7 +142,12 @@ pub fn peer_changes(archive: Store, running: &Store) -> Result<Vec<String>, Appl
         }
         if after.is_some() {
             changes.extend(secret_changes(running, &restored, id));
-            changes.extend(terms_change(running, &restored, key));
+            changes.extend(terms_change(running, &restored, row));
+            let current = running.peer_groups.get(key);
+            changes.extend(match restored.peer_groups.get(key) {
+                None => saved_groups.get(key).or(current).map(|_| Change::Ungrouped),
+                group => (group != current).then_some(Change::Grouped),
+            });
         }
         let name = match &*row.peering.partition {
             DEFAULT => row.peering.name.to_string(),
@@ -170,11 +183,15 @@ fn secret_changes(running: &Store, restored: &Store, id: &str) -> Vec<Change> {
     changes
 }
 
-/// Running terms are always kept, so only a peer without any can get others.
-fn terms_change(running: &Store, restored: &Store, key: &Key) -> Option<Change> {
-    let terms = restored.peering_terms.get(key)?;
-    let change = if terms.suspended { Change::Suspended } else { Change::Terms };
-    running.peering_terms.get(key).is_none().then_some(change)
+/// Running terms are always kept, so only a peer or a group without any can get others.
+fn terms_change(running: &Store, restored: &Store, row: &StoredPeering) -> Option<Change> {
+    let read =
+        |it: &Store| Reader::new(it).peering_terms(&row.peering.partition, &row.peering.name);
+    let after = read(restored)?;
+    let before = read(running).unwrap_or_default();
+    let change =
+        if after.suspended && !before.suspended { Change::Suspended } else { Change::Terms };
+    (after.describe() != before.describe()).then_some(change)
 }
 
 /// Returns the exports and the intentions of each peer, as texts for comparison.

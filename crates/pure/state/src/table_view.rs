@@ -76,6 +76,7 @@ views! {
     namespaces: model::Namespace,
     peerings: model::peering::StoredPeering,
     peering_terms: model::peering::PeeringTerms,
+    peer_groups: model::Str,
     secrets: model::peering::PeeringSecrets,
     trust_bundles: model::peering::TrustBundle,
     ca: model::connect::CaState,

@@ -171,6 +171,10 @@ macro_rules! tables {
             /// Index of each event of a peering that a restore must know of. Key: (peering ID,
             /// event).
             peering_history: PeeringHistory of u64,
+            /// The group of each live peering that has one. Key: as in `peerings`.
+            peer_groups: PeerGroups of model::Str,
+            /// Maps (partition, group, lowercase peer name) to the name as the peering spells it.
+            peer_group_members: PeerGroupMembers of model::PeerName,
         }
     };
 }

@@ -28,6 +28,21 @@ pub fn lacks_tunnel(reader: &Reader<'_>, scope: &Scope) -> bool {
     missing_since(reader, &scope_prefix(scope)).is_some()
 }
 
+/// Removes the local gateways that carry no calls of the peering: a site reaches its hub, and is
+/// reached by it, only through the outbound-only ones.
+pub fn retain_carriers(row: &StoredPeering, gateways: &mut Vec<CheckServiceNode>) {
+    let is_outbound = |gateway: &CheckServiceNode| is_outbound_only(&gateway.service);
+    if matches!(row.tunnel, Some(TunnelRole::Site | TunnelRole::OneWay))
+        && gateways.iter().any(is_outbound)
+    {
+        gateways.retain(is_outbound);
+    }
+}
+
+pub fn has_outbound_gateway(reader: &Reader<'_>) -> bool {
+    reader.mesh_gateways(DEFAULT).iter().any(|gateway| is_outbound_only(&gateway.service))
+}
+
 fn gateway_key(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> Option<Key> {
     Some(GatewayId::of(&node.partition, &node.node, service)?.key())
 }
@@ -88,7 +103,9 @@ pub fn summary(
         let node = gateway.node.node.clone();
         GatewayTunnels { node, id: gateway.service.effective_id().clone(), is_used, status }
     };
-    let gateways: Vec<_> = reader.mesh_gateways(DEFAULT).iter().map(describe).collect();
+    let mut gateways = reader.mesh_gateways(DEFAULT);
+    retain_carriers(row, &mut gateways);
+    let gateways: Vec<_> = gateways.iter().map(describe).collect();
     let problem = match role {
         _ if row.live.as_ref().is_some_and(|live| live.peer_rejects_tunnel) => {
             Some(TunnelProblem::PeerUnsupported)

@@ -13,6 +13,7 @@ use model::{
     ConfigEntry, KvEntry, Scope, Str, TxnOperation,
     agent::{validate_instance, validate_instance_meta},
     envoy_extension::validate_arguments,
+    peering::validate_group,
     txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
 };
 
@@ -66,8 +67,7 @@ impl Command {
             }
             Self::ServiceExportPut { export, .. } => {
                 validate_resource_name(&export.name)?;
-                // Reject an export without services, among other problems, because writing it would
-                // require no permission.
+                // Among other problems, an export without services would require no permission.
                 reject(export.problem())
             }
             Self::PartitionPut { partition, .. } => partition.validate().map_err(invalid),
@@ -82,6 +82,7 @@ impl Command {
             }
             Self::ImportQuotaPut { config, .. } => config.validate().map_err(invalid),
             Self::PeeringTermsPut { terms, .. } => terms.validate().map_err(invalid),
+            Self::PeerGroupPut { group, .. } => validate_membership(group.as_deref()),
             Self::GatewayTunnelsPut { peerings, .. } => validate_sites(peerings.as_ref()),
             // Every value of the autopilot settings is allowed.
             Self::AutopilotPut { .. } => Ok(()),
@@ -160,6 +161,10 @@ impl Command {
             ) => Ok(()),
         }
     }
+}
+
+fn validate_membership(group: Option<&str>) -> Result<(), ValidationError> {
+    group.map_or(Ok(()), validate_group).map_err(invalid)
 }
 
 fn validate_sites(ids: Option<&BTreeSet<Str>>) -> Result<(), ValidationError> {

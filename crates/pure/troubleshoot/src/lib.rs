@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod commands;
 pub mod destination;
 mod extensions;
+pub mod groups;
 mod health;
 pub mod migration;
 pub mod observed;

@@ -9,6 +9,7 @@ mod access;
 mod addresses;
 mod calls;
 mod exports;
+mod group;
 mod imports;
 mod instances;
 mod partner;
@@ -18,7 +19,10 @@ mod status;
 
 use model::{
     PeeringState, Scope, Str, Timestamp,
-    peering::{Diagnosis, Finding, Freshness, ServiceHealth, StoredPeering, TunnelRole, Verdict},
+    peering::{
+        Diagnosis, Finding, Freshness, ServiceHealth, StoredPeering, TunnelRole, Verdict,
+        referenced_group,
+    },
 };
 use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
@@ -26,6 +30,7 @@ use syntax::spelling::closest;
 pub use access::{AccessReport, AccessSubject};
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use calls::inquiries;
+pub use group::diagnose_group;
 pub use report::{NO_GATEWAY_WARNING, peering_command};
 pub use status::{code, effect_on_calls, finding, label, status};
 
@@ -186,6 +191,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     if let Some(Finding::CompetingDialers { reason }) = &input.observed.competing_dialers {
         shared_credentials::add_competing_dialers(reason, &mut found);
     }
+    group::add_findings(&reader, &mut found);
     let mut calls = calls::Activity::default();
     let verdict = outage.unwrap_or_else(|| {
         add_stream_findings(input, &mut found);
@@ -214,7 +220,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     details.extend(calls.line);
     let gateways = tunnel.iter().flat_map(tunnels::describe);
     details.extend(gateways.filter(|line| !details.contains(line)).collect::<Vec<_>>());
-    Diagnosis {
+    let mut diagnosis = Diagnosis {
         name: peering.name.clone().into(),
         partition: peering.partition.clone(),
         verdict,
@@ -227,7 +233,12 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         broken_for_ms: context.broken_for_ms,
         imported,
         exported,
+    };
+    // The details of a faulty peering are also shown to joined hosts, which may not read terms.
+    if outage.is_none() && finding(&diagnosis).is_none() {
+        diagnosis.details.extend(group::describe(&reader, peering, &exports));
     }
+    diagnosis
 }
 
 /// Adds the findings about what a connected stream carries, and about the local DNS token.
@@ -285,13 +296,17 @@ struct ReportContext<'a> {
 }
 
 /// Builds the diagnosis for a peer name that matches no peering, listing any services exported to
-/// that name.
+/// that name, or for a group without members.
 pub fn diagnose_unknown_peer(
     store: &Store,
     partition: &Str,
     name: &Str,
     peerings: &[Str],
 ) -> Diagnosis {
+    if referenced_group(name).is_some() {
+        // Only warn, because a group is defined before its first member joins.
+        return Diagnosis { verdict: Verdict::Ok, ..diagnose_group(partition, name, Vec::new()) };
+    }
     let services = Reader::new(store).exports(partition).to_peer(name);
     let meant = closest(name, peerings.iter().map(|peering| &**peering));
     let names = join_names(services.iter());

@@ -2,7 +2,7 @@
 
 use model::{
     CheckServiceNode, QualifiedName, Timestamp,
-    peering::{Period, PeriodStatus, StoredPeering, UNREACHABLE_HOST},
+    peering::{MemberTerms, Period, PeriodStatus, StoredPeering, UNREACHABLE_HOST},
 };
 use syntax::shell::quoted;
 
@@ -27,9 +27,21 @@ pub fn periods(row: &StoredPeering, now: Timestamp) -> Vec<Finding> {
         Some(Finding::new(code, format!("{subject} {}", period.notice(now)?)).with_remedy())
     };
     let period = live.terms.as_ref().map(|terms| terms.period()).unwrap_or_default();
-    let own = describe(period, format!("the peering with {peer}")).map(|finding| {
-        let is_lifted_by_resume = finding.code == Code::TermsSuspended;
-        if is_lifted_by_resume { finding.command(command(row, "resume")) } else { finding }
+    let own = describe(period, format!("the peering with {peer}")).map(|mut finding| {
+        if finding.code != Code::TermsSuspended {
+            return with_origin(finding, row, |it| it.group.ends_at == period.ends_at);
+        }
+        let member = live.member_terms.as_deref();
+        if let Some(member) = member.filter(|it| it.group.suspended) {
+            let group = &member.group.name;
+            finding.summary = format!("{} (from {group})", finding.summary);
+            finding.details = vec![format!("Resuming {group} affects all of its members.")];
+            finding.commands.push(command(row, "resume", group));
+        }
+        if member.is_none_or(|it| it.own.suspended) {
+            finding.commands.push(command(row, "resume", peer));
+        }
+        finding
     });
     let announced = describe(live.peer_period, format!("{peer} reports that the peering"));
     let mut all: Vec<_> = own.into_iter().chain(announced.map(|it| it.actor(&**peer))).collect();
@@ -43,7 +55,8 @@ pub fn not_allowed(row: &StoredPeering, service: &QualifiedName) -> Option<Findi
     (!allowed.contains(&service.case_folded())).then(|| {
         let peer = &row.peering.name;
         let summary = format!("{service} is not on this cluster's allow-list for {peer}");
-        Finding::new(Code::TermsNotAllowed, summary).with_remedy()
+        let finding = Finding::new(Code::TermsNotAllowed, summary).with_remedy();
+        with_origin(finding, row, |it| it.own.imports.is_none() && it.group.imports.is_some())
     })
 }
 
@@ -57,7 +70,21 @@ pub fn hidden(instances: &[CheckServiceNode]) -> Option<Finding> {
     })
 }
 
-fn command(row: &StoredPeering, verb: &str) -> String {
+/// Names the peer's group in a finding, if the term that causes it is the group's.
+pub(crate) fn with_origin(
+    mut finding: Finding,
+    row: &StoredPeering,
+    is_inherited: impl Fn(&MemberTerms) -> bool,
+) -> Finding {
+    let member = row.live.as_ref().and_then(|live| live.member_terms.as_deref());
+    let Some(member) = member.filter(|it| is_inherited(it)) else { return finding };
+    let group = &member.group.name;
+    finding.summary = format!("{} (from {group})", finding.summary);
+    let command = command(row, "terms set", group);
+    finding.detail(format!("The term is inherited: `{command}` changes it for all members."))
+}
+
+fn command(row: &StoredPeering, verb: &str, name: &str) -> String {
     let flag = tenancy_flag("partition", &row.peering.partition);
-    format!("consul peering {verb}{flag} -name {}", quoted(&row.peering.name))
+    format!("consul peering {verb}{flag} -name {}", quoted(name))
 }

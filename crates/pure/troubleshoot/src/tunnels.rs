@@ -58,12 +58,28 @@ pub fn finding(peer: &str, summary: &TunnelSummary, now: Timestamp) -> Option<Fi
             } else if summary.gateways.iter().any(is_unstable) {
                 format!("tunnels with {peer} keep failing")
             } else {
-                return None;
+                return full_link(peer, summary);
             };
             Finding::new(Code::TunnelDegraded, text).with_remedy()
         }
     };
     Some(finding.details(describe(summary)))
+}
+
+/// Returns a warning if transfers fill a direction of the link.
+fn full_link(peer: &str, summary: &TunnelSummary) -> Option<Finding> {
+    let statuses = || summary.gateways.iter().filter_map(|it| it.status.as_ref());
+    let sent = statuses().filter_map(|it| it.full_send_rate).reduce(u64::saturating_add);
+    let received = statuses().filter_map(|it| it.full_receive_rate).reduce(u64::saturating_add);
+    let megabits = sent.max(received)? as f64 / 125_000.0;
+    let link = match (summary.role == TunnelRole::Hub, sent > received) {
+        (true, false) => "uplink of",
+        (true, true) => "link to",
+        (false, true) => "uplink to",
+        (false, false) => "link from",
+    };
+    let text = format!("the {link} {peer} is full: the tunnels carry {megabits:.1} Mbit/s");
+    Some(Finding::new(Code::TunnelLinkFull, text).with_remedy().details(describe(summary)))
 }
 
 /// Returns `true` if dials failed and now succeed. Their repeats count the attempts during an
@@ -95,7 +111,7 @@ pub fn cause(peer: &str, summary: &TunnelSummary) -> Option<Finding> {
                 (Code::TunnelProxyUnreachable, "the HTTP proxy is unreachable")
             }
             TunnelFailure::ProxyUnauthorized => {
-                (Code::TunnelProxyUnauthorized, "the HTTP proxy wants other credentials (407)")
+                (Code::TunnelProxyUnauthorized, "the HTTP proxy wants other credentials")
             }
             TunnelFailure::ProxyRefused => {
                 (Code::TunnelProxyRefused, "the HTTP proxy refuses CONNECT")

@@ -26,6 +26,7 @@ impl fmt::Debug for Open {
             .field("leader_address", &self.leader_address)
             .field("tunnel", &self.tunnel)
             .field("at_tls_port", &self.at_tls_port)
+            .field("follows_addresses", &self.follows_addresses)
             .finish()
     }
 }

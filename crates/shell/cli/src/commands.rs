@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod debug;
+mod dialing_peers;
 pub(crate) mod doctor;
 pub(crate) mod event;
 pub(crate) mod exec;

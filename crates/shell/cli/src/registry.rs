@@ -180,6 +180,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<tenancy::Update<Partition>>(),
     CommandEntry::command::<tenancy::Write<Partition>>(),
     CommandEntry::group(peering::GROUP),
+    CommandEntry::command::<peering::Addresses>(),
     CommandEntry::command::<peering::Delete>(),
     CommandEntry::command::<peering::Doctor>(),
     CommandEntry::command::<peering::Establish>(),

@@ -1,6 +1,6 @@
 //! Reaches a peer through the forward proxy in `HTTPS_PROXY`, for servers and mesh gateways.
 
-use std::{env, fmt, time::Duration};
+use std::{env, fmt, sync::Arc, time::Duration};
 
 use http::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -10,15 +10,26 @@ use tokio::{
 };
 
 pub use crate::proxy::ProxyError;
-use crate::{proxy, tcp};
+use crate::{password_guard::PasswordGuard, proxy, tcp};
 
 /// The values of `HTTPS_PROXY` and `NO_PROXY`. The default has no proxy.
-#[derive(Clone, Default, PartialEq, Eq)]
+///
+/// Clones share the pause that follows a rejected password.
+#[derive(Clone, Default)]
 pub struct ProxySettings {
     /// May hold credentials.
     url: String,
     no_proxy: String,
+    guard: Arc<PasswordGuard>,
 }
+
+impl PartialEq for ProxySettings {
+    fn eq(&self, other: &Self) -> bool {
+        self.expose_variables() == other.expose_variables()
+    }
+}
+
+impl Eq for ProxySettings {}
 
 impl fmt::Debug for ProxySettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,7 +39,7 @@ impl fmt::Debug for ProxySettings {
 
 impl ProxySettings {
     pub fn new(url: &str, no_proxy: &str) -> Self {
-        Self { url: url.to_owned(), no_proxy: no_proxy.to_owned() }
+        Self { url: url.to_owned(), no_proxy: no_proxy.to_owned(), guard: Arc::default() }
     }
 
     pub fn from_env() -> Self {
@@ -37,7 +48,12 @@ impl ProxySettings {
 
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let url = proxy::lookup(&variable, "HTTPS_PROXY");
-        Self { url, no_proxy: proxy::lookup(&variable, "NO_PROXY") }
+        Self::new(&url, &proxy::lookup(&variable, "NO_PROXY"))
+    }
+
+    /// Permits one more attempt with a rejected password, unless that was requested too often.
+    pub fn resume(&self) {
+        self.guard.resume();
     }
 
     /// Returns the variables that pass these settings to another process, with the credentials.
@@ -67,9 +83,10 @@ impl ProxySettings {
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let target = format!("{host}:{port}");
         let uri = format!("https://{target}").parse::<Uri>().ok();
+        let guard = Arc::clone(&self.guard);
         // A host with `/` or `@` would parse as another.
         let Some(uri) = uri.filter(|uri| uri.host() == Some(host.as_str())) else {
-            return Some(ForwardProxy { proxy: parse_url(&self.url), target: None });
+            return Some(ForwardProxy { proxy: parse_url(&self.url), target: None, guard });
         };
         // Apply `NO_PROXY` with a placeholder, because the matcher ignores an invalid URL.
         let variable = |name: &str| match name {
@@ -78,7 +95,7 @@ impl ProxySettings {
             _ => None,
         };
         proxy::matcher_for_port(variable, Some(port)).intercept(&uri)?;
-        Some(ForwardProxy { proxy: parse_url(&self.url), target: Some(target) })
+        Some(ForwardProxy { proxy: parse_url(&self.url), target: Some(target), guard })
     }
 
     /// Like [`Self::select`], but loopback addresses are dialed directly, as Consul's servers do.
@@ -118,7 +135,23 @@ pub struct ForwardProxy {
     proxy: Option<Intercept>,
     /// The peer's `host:port`, or `None` if the host is invalid.
     target: Option<String>,
+    guard: Arc<PasswordGuard>,
 }
+
+/// A [`ProxyError`] that is displayed with the proxy's address and the fix.
+#[derive(Debug)]
+pub struct ProxyFailure {
+    pub address: String,
+    pub error: ProxyError,
+}
+
+impl fmt::Display for ProxyFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "proxy {}: {}; {}", self.address, self.error, self.error.remedy())
+    }
+}
+
+impl std::error::Error for ProxyFailure {}
 
 impl ForwardProxy {
     /// Returns the proxy's `host:port`, without its credentials.
@@ -129,10 +162,12 @@ impl ForwardProxy {
     /// Opens a connection to the peer with `CONNECT`. The proxy resolves the peer's name.
     ///
     /// # Errors
-    /// Fails unless the proxy has accepted the request within `timeout`.
+    /// Fails unless the proxy has accepted the request within `timeout`. During the pause after a
+    /// rejected password, repeats that error without dialing.
     pub async fn connect(&self, timeout: Duration) -> Result<TcpStream, ProxyError> {
         let proxy = self.proxy.as_ref().ok_or(ProxyError::InvalidUrl)?;
         let target = self.target.as_deref().ok_or(ProxyError::InvalidHost)?;
+        self.guard.check()?;
         let deadline = Instant::now() + timeout;
         let dial = async {
             let stream = tcp::connect(address_of(proxy)).await?;
@@ -141,7 +176,15 @@ impl ForwardProxy {
         let dialed = timeout_at(deadline, Box::pin(dial)).await;
         let dialed = dialed.map_err(|_| ProxyError::Unreachable("timed out".to_owned()))?;
         let mut stream = dialed.map_err(|error| ProxyError::Unreachable(error.to_string()))?;
-        let accepted = timeout_at(deadline, proxy::handshake(&mut stream, proxy, target));
+        let request = async {
+            let handshake = proxy::handshake(&mut stream, proxy, target);
+            if proxy.basic_auth().is_some() {
+                self.guard.send(handshake).await
+            } else {
+                handshake.await
+            }
+        };
+        let accepted = timeout_at(deadline, Box::pin(request));
         accepted.await.map_err(|_| ProxyError::NoResponse("no response"))??;
         Ok(stream)
     }
@@ -170,12 +213,15 @@ mod tests {
         let proxy = select("2001:db8::1", &url).unwrap();
         assert_eq!(proxy.address(), address);
         assert!(!format!("{proxy:?} {:?}", ProxySettings::new(&url, "")).contains("secret"));
+        let unauthorized = |status| ProxyError::Unauthorized { status, has_credentials: true };
         for (response, error) in [
             ("HTTP/1.1 200 x\r\n\r\n", None),
             ("HTTP/1.1 403 x\r\n\r\n", Some(ProxyError::Refused { status: 403 })),
-            ("HTTP/1.1 407 x\r\n\r\n", Some(ProxyError::Unauthorized { has_credentials: true })),
+            ("HTTP/1.1 407 x\r\n\r\n", Some(unauthorized(407))),
+            ("HTTP/1.1 401 x\r\n\r\n", Some(unauthorized(401))),
             ("HTTP/1.1 200", Some(ProxyError::NoResponse("connection closed"))),
         ] {
+            proxy.guard.resume();
             let respond = async {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut request = Vec::new();
@@ -230,6 +276,13 @@ mod tests {
         assert!(settings("127.0.0.1:443").select("127.0.0.1", 8500).is_some());
         assert!(settings("").select_unless_loopback("a.example", 443).is_some());
         assert!(select("a.example", "").is_none());
+    }
+
+    #[test]
+    fn leading_dot_in_no_proxy_also_exempts_the_domain_itself() {
+        let settings = ProxySettings::new("http://proxy.example", ".hub.test");
+        let hosts = ["a.hub.test", "hub.test", "myhub.test"];
+        assert_eq!(hosts.map(|host| settings.select(host, 443).is_none()), [true, true, false]);
     }
 
     #[tokio::test]

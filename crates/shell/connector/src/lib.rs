@@ -2,6 +2,7 @@
 //!
 //! [`connect`] opens a TCP connection with Happy Eyeballs. [`proxy`] selects the forward proxy for
 //! a URL and opens `CONNECT` tunnels through it. [`forward`] does both for the address of a peer.
+//! [`gateway_report`] tells a server why its mesh gateway could not reach one.
 //!
 //! [`client`] sends HTTP requests, and [`redirect`] resolves their redirects. Trust, retries and
 //! the wording of errors are left to the callers, because their requirements conflict.
@@ -12,11 +13,13 @@
 mod delegate;
 mod http_stream;
 mod once;
+mod password_guard;
 mod roots;
 mod tcp;
 
 pub mod client;
 pub mod forward;
+pub mod gateway_report;
 pub mod proxy;
 pub mod redirect;
 pub mod tls_probe;
@@ -24,4 +27,4 @@ pub mod tls_probe;
 pub use http_stream::HttpStream;
 pub use once::once;
 pub use roots::system_roots;
-pub use tcp::{connect, connect_routable};
+pub use tcp::{ATTEMPT_DELAY, connect, connect_routable, race};

@@ -19,8 +19,8 @@ pub enum ProxyError {
     InvalidHost,
     /// There is no TCP connection to the proxy, for this reason.
     Unreachable(String),
-    /// Status 407.
-    Unauthorized { has_credentials: bool },
+    /// Status 407, or 401, which tinyproxy sends for a wrong password.
+    Unauthorized { status: u16, has_credentials: bool },
     /// Any other status but 200.
     Refused { status: u16 },
     /// The response is missing or is not HTTP.
@@ -35,13 +35,15 @@ impl ProxyError {
             }
             Self::InvalidHost => "ask the peer to correct its address",
             Self::Unreachable(_) => "check the proxy's address, and that it runs",
-            Self::Unauthorized { has_credentials: false } => {
+            Self::Unauthorized { has_credentials: false, .. } => {
                 "add USER:PASSWORD@ to HTTPS_PROXY; only Basic authentication is supported"
             }
-            Self::Unauthorized { has_credentials: true } => {
-                "correct the credentials in HTTPS_PROXY; only Basic authentication is supported"
+            Self::Unauthorized { has_credentials: true, .. } => {
+                "dialing is paused: correct the credentials in HTTPS_PROXY (Basic authentication \
+                 only), or repair the account and run consul peering retry (after 4 failures, once \
+                 in 30 minutes)"
             }
-            Self::Refused { status: 502..=504 } | Self::NoResponse(_) => {
+            Self::Refused { status: 500 | 502..=504 } | Self::NoResponse(_) => {
                 "check that the proxy can reach the address"
             }
             Self::Refused { .. } => "allow the address there, or add it to NO_PROXY",
@@ -55,8 +57,9 @@ impl fmt::Display for ProxyError {
             Self::InvalidUrl => f.write_str("invalid or unsupported URL"),
             Self::InvalidHost => f.write_str("the peer's address has an invalid host"),
             Self::Unreachable(cause) => f.write_str(cause),
-            Self::Unauthorized { .. } => f.write_str("status 407"),
-            Self::Refused { status } => write!(f, "status {status}"),
+            Self::Unauthorized { status, .. } | Self::Refused { status } => {
+                write!(f, "status {status}")
+            }
             Self::NoResponse(cause) => f.write_str(cause),
         }
     }
@@ -170,7 +173,9 @@ pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split_whitespace().nth(1));
     match status.and_then(|status| status.parse::<u16>().ok()) {
         Some(200) => Ok(()),
-        Some(407) => Err(ProxyError::Unauthorized { has_credentials: !credentials.is_empty() }),
+        Some(status @ (401 | 407)) => {
+            Err(ProxyError::Unauthorized { status, has_credentials: !credentials.is_empty() })
+        }
         Some(status) => Err(ProxyError::Refused { status }),
         None => Err(ProxyError::NoResponse("malformed response")),
     }

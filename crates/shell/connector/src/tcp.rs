@@ -15,7 +15,7 @@ use tokio::{
 };
 
 /// Delay before starting a concurrent connection attempt to the next address.
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+pub const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Resolves `target` and connects to the first of its addresses that accepts a connection.
 ///
@@ -54,22 +54,31 @@ async fn race_connections<S, F>(
 where
     F: Future<Output = io::Result<S>>,
 {
-    let mut next = addresses.into_iter();
-    let mut attempts = FuturesUnordered::new();
+    let attempts: Vec<F> = addresses.into_iter().map(connect).collect();
+    let result = race(attempts, ATTEMPT_DELAY).await;
+    result.unwrap_or_else(|| Err(io::Error::new(io::ErrorKind::NotFound, "no such host")))
+}
+
+/// Starts the next attempt after `delay` or a failure, while the earlier ones keep running.
+/// Returns the first success, or else the first error, or `None` if there are no attempts.
+pub async fn race<T, E, F>(attempts: Vec<F>, delay: Duration) -> Option<Result<T, E>>
+where
+    F: Future<Output = Result<T, E>>,
+{
+    let mut next = attempts.into_iter();
+    let mut running = FuturesUnordered::new();
     let mut failure = None;
     loop {
-        attempts.extend(next.next().map(&connect));
+        running.extend(next.next());
         let has_more = next.len() > 0;
         tokio::select! {
-            result = attempts.next() => match result {
-                Some(Ok(stream)) => return Ok(stream),
+            biased;
+            result = running.next() => match result {
+                Some(Ok(winner)) => return Some(Ok(winner)),
                 Some(Err(error)) => failure = failure.or(Some(error)),
-                None => {
-                    let no_such_host = || io::Error::new(io::ErrorKind::NotFound, "no such host");
-                    return Err(failure.unwrap_or_else(no_such_host));
-                }
+                None => return failure.map(Err),
             },
-            () = sleep(ATTEMPT_DELAY), if has_more => {}
+            () = sleep(delay), if has_more => {}
         }
     }
 }

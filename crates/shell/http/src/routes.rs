@@ -38,6 +38,7 @@ pub(crate) mod operator;
 mod own_host;
 mod peering;
 mod peering_diagnostics;
+mod peering_group;
 mod peering_terms;
 mod plan;
 mod prepared_query;
@@ -286,6 +287,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/health", [GET], autopilot::health),
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
     endpoint!("/v1/operator/import-quota", [GET, PUT], import_quota::configuration),
+    endpoint!("/v1/operator/peering-group/", [GET, PUT, DELETE], peering_group::handle),
     endpoint!("/v1/operator/peering-terms", [GET], peering_terms::list),
     endpoint!("/v1/operator/peering-terms/", [GET, PUT, PATCH, DELETE], peering_terms::handle),
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),

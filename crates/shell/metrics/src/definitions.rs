@@ -325,6 +325,7 @@ pub const GROUPS: &[Group] = &[
             gauge("peering.quota.rejected_services", "Number of services that exceed a quota").with_labels(PEER_LABELS),
             gauge("peering.quota.throttled", "1 while the rate limit delays imports, otherwise 0").with_labels(PEER_LABELS),
             gauge("peering.quota.total_used_percent", "Usage of the fuller total import limit, or 0 if none is set"),
+            gauge("peering.pending", "1 if the peering is `PENDING` because the peer has not used its token, otherwise 0").with_labels(PEER_LABELS),
             gauge("peering.tunnel_up", "1 if a healthy mesh gateway holds a tunnel, otherwise 0. Reported only for a peering with tunnels.").with_labels(PEER_LABELS),
             gauge("peering.suspended", "1 if either side has [suspended](../peering/terms.md) the peering, otherwise 0. Reported only while a side has a suspension or an end date.").with_labels(PEER_LABELS),
             gauge("peering.seconds_until_end", "Seconds until the earlier of both sides' end dates, if there is one").with_labels(PEER_LABELS),

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use connector::gateway_report::ReportRequest;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -16,6 +17,7 @@ pub(crate) struct ClientHello {
     pub(crate) bytes: Vec<u8>,
     /// In lowercase. `None` if the client sent no name, or no valid ClientHello within the limit.
     pub(crate) server_name: Option<String>,
+    pub(crate) report: Option<ReportRequest>,
 }
 
 impl ClientHello {
@@ -34,17 +36,19 @@ impl ClientHello {
             let mut rest = bytes.get(start..).unwrap_or_default();
             while !rest.is_empty() {
                 let is_read = acceptor.read_tls(&mut rest).is_ok_and(|length| length > 0);
-                let server_name = match acceptor.accept() {
+                let accepted = match acceptor.accept() {
                     Ok(None) if is_read => continue,
-                    Ok(Some(accepted)) => {
-                        accepted.client_hello().server_name().map(str::to_ascii_lowercase)
-                    }
-                    Ok(None) | Err(_) => None,
+                    Ok(Some(accepted)) => accepted,
+                    Ok(None) | Err(_) => return Ok(Self { bytes, ..Self::default() }),
                 };
-                return Ok(Self { bytes, server_name });
+                let hello = accepted.client_hello();
+                let server_name = hello.server_name().map(str::to_ascii_lowercase);
+                let report =
+                    hello.alpn().and_then(|mut it| it.find_map(ReportRequest::from_protocol));
+                return Ok(Self { bytes, server_name, report });
             }
         }
-        Ok(Self { bytes, server_name: None })
+        Ok(Self { bytes, ..Self::default() })
     }
 }
 

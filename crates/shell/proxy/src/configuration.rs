@@ -253,6 +253,7 @@ impl ListenerState {
                 from,
                 table: table.clone(),
                 stats: Arc::clone(&stats),
+                site: None,
             });
         };
         let shared = Arc::clone(server);

@@ -14,7 +14,7 @@ use std::{
 use connector::forward::ProxySettings;
 use mesh::{
     ApplicationAddress,
-    plan::{Discovery, HOST_WAS_REMOVED, Transport, UpstreamTls},
+    plan::{Discovery, EndpointsQuery, HOST_WAS_REMOVED, Transport, UpstreamTls},
 };
 use model::{
     Str,
@@ -32,8 +32,8 @@ use crate::{
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
     removals::Removals,
-    reverse::Sites,
-    socket::{Socket, configure_tcp},
+    reverse::{Hubs, Sites},
+    socket::{Socket, connect_through},
     stats::GaugeGuard,
     stream::Stream,
     tls::NOT_A_DNS_NAME,
@@ -100,29 +100,32 @@ impl std::error::Error for DialError {}
 pub(crate) struct Routes {
     pub(crate) forward_proxy: ProxySettings,
     pub(crate) sites: Sites,
+    pub(crate) hubs: Hubs,
 }
 
 impl Routes {
     async fn connect(&self, target: &Target) -> io::Result<Socket> {
         let limit = target.config().connect_timeout;
-        let proxy = match (&target.config().transport, &target.address) {
+        match (&target.config().transport, &target.address) {
             (Transport::Tunnel(peering_id), _) => {
                 let gone = || io::Error::other("the peering no longer has tunnels");
                 let site = self.sites.by_id(peering_id).ok_or_else(gone)?;
-                return site.open_stream().map(Socket::Tunnel);
+                site.open_stream().map(Socket::Tunnel)
             }
             (Transport::ForwardProxy, ApplicationAddress::Tcp(to)) => {
-                self.forward_proxy.select(&to.address, to.port)
+                // Only imported services take a tunnel. The peering stream must not depend on one,
+                // because it delivers the roots that tunnels need.
+                if let Discovery::Query(EndpointsQuery::Connect { scope, .. }) =
+                    &target.config().discovery
+                    && let Some(hub) = self.hubs.by_name(&scope.peer)
+                    && let Some(stream) = hub.open_forward_stream(to, limit).await?
+                {
+                    return Ok(Socket::Tunnel(stream));
+                }
+                connect_through(&self.forward_proxy, to, limit).await.map(Socket::Tcp)
             }
-            _ => None,
-        };
-        let Some(proxy) = proxy else { return Socket::connect(&target.address, limit).await };
-        // Time out before the caller does, so that the error names the proxy.
-        let stream = proxy.connect(limit.mul_f64(0.9)).await.map_err(|error| {
-            io::Error::other(format!("proxy {}: {error}; {}", proxy.address(), error.remedy()))
-        })?;
-        configure_tcp(&stream);
-        Ok(Socket::Tcp(stream))
+            _ => Socket::connect(&target.address).await,
+        }
     }
 }
 
@@ -140,7 +143,11 @@ impl Dialer {
     pub(crate) fn new(connections: ConnectionContext) -> Self {
         let forward_proxy = ProxySettings::clone(&connections.forward_proxy);
         Self {
-            routes: Arc::new(Routes { forward_proxy, sites: Sites::default() }),
+            routes: Arc::new(Routes {
+                forward_proxy,
+                sites: Sites::default(),
+                hubs: Hubs::default(),
+            }),
             connections,
             clusters: Arc::default(),
             outages: Mutex::default(),
@@ -259,6 +266,15 @@ impl Dialer {
 
     /// Makes one attempt to connect, and ejects the endpoint if it fails.
     pub(crate) async fn connect_to(&self, target: &Target) -> Result<Upstream, DialError> {
+        self.connect_reporting(target, &mut None).await
+    }
+
+    /// Like [`Self::connect_to`], but also classifies an I/O error in `report`.
+    pub(crate) async fn connect_reporting(
+        &self,
+        target: &Target,
+        report: &mut Option<connector::gateway_report::Report>,
+    ) -> Result<Upstream, DialError> {
         let config = target.config();
         let stats = target.stats();
         let max = config.limits.as_ref().and_then(|limits| limits.max_connections);
@@ -278,7 +294,10 @@ impl Dialer {
                     target.set_ejection(None);
                     return Ok(Upstream { stream, target: target.clone(), permit });
                 }
-                Ok(Err(error)) => (reason_of(&error), pki::describe_handshake_error(&error)),
+                Ok(Err(error)) => {
+                    *report = Some(connector::gateway_report::Report::of_dial(&error));
+                    (reason_of(&error), pki::describe_handshake_error(&error))
+                }
                 Err(_) => (Reason::ConnectTimeout, format!("timed out after {limit:?}")),
             },
             () = self.connections.force_close.cancelled() => return Err(DialError::ShuttingDown),
@@ -353,7 +372,8 @@ async fn open(target: &Target, routes: &Routes, removals: &Arc<Removals>) -> io:
     };
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let registration = removals.register(certificates, issuers);
-    let stream = Stream::tls(stream.into(), traffic, registration);
+    let mut stream = Stream::tls(stream.into(), traffic, registration);
+    stream.requires_close_notify = target.config().requires_close_notify;
     if stream.is_remote_removed() {
         return Err(io::Error::other(HOST_WAS_REMOVED));
     }

@@ -12,6 +12,8 @@
 //! Upgrades are not limited to WebSocket. [`opaque`] relays other protocols if no intention or
 //! route needs to inspect requests.
 
+mod backlog;
+
 mod client;
 mod client_io;
 mod deadline;
@@ -46,11 +48,12 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::sleep;
 
 use self::{
+    backlog::{STREAM_WINDOW, Sweeper, WINDOW_MARGIN},
     client::Client,
     client_io::ClientIo,
     exchange::Session,
     executor::Executor,
-    multiplexed::{MAX_STREAM_ERRORS, STREAM_WINDOW},
+    multiplexed::MAX_STREAM_ERRORS,
 };
 pub(crate) use self::{opaque::Undetected, pool::Pool};
 use crate::{
@@ -136,7 +139,7 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         .max_pending_accept_reset_streams(MAX_STREAMS as usize)
         .max_local_error_reset_streams(MAX_STREAM_ERRORS)
         .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW);
+        .initial_connection_window_size(CONNECTION_WINDOW + WINDOW_MARGIN);
     let handler = Arc::clone(session);
     let origin = Origin::new(&stream, &session.chain, &session.client.uri);
     let service = service_fn(move |request| {
@@ -144,7 +147,8 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         let record = logged::begin(&session.connections.access_log, &origin, &request);
         async move { Ok::<_, Infallible>(session.respond(request, record).await) }
     });
-    let io = TokioIo::new(ClientIo::new(stream));
+    let sweeper = Sweeper::new(&session.backlogs, CONNECTION_WINDOW);
+    let io = TokioIo::new(ClientIo::new(stream, sweeper));
     let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
 
     // Serve until the connection ends, the client loses access, or a graceful shutdown is due.

@@ -55,6 +55,7 @@ mod prometheus;
 mod buffer;
 mod client_hello;
 mod records;
+mod shared_link;
 mod socket;
 mod tunnel_stream;
 mod unix_listener;
@@ -83,6 +84,7 @@ mod reverse;
 mod dialer;
 
 mod logged_connection;
+mod peer_servers;
 
 mod http;
 

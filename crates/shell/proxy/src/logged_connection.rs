@@ -24,6 +24,8 @@ pub(crate) struct Origin {
 impl Origin {
     pub(crate) fn new(stream: &Stream, chain: &ChainHandle, uri: &str) -> Self {
         let (remote, local) = stream.addresses().unzip();
+        // A stream in a tunnel has the tunnel's IP address, and no port.
+        let remote = remote.or_else(|| chain.client_ip().map(|ip| SocketAddr::new(ip, 0)));
         let server_name = chain.server_name().unwrap_or_default().to_owned();
         Self { remote, local, server_name, uri: uri.to_owned() }
     }

@@ -22,6 +22,9 @@ use crate::{
     tcp_call::{End, FirstRecord, TcpCall},
 };
 
+const CUT: &str = "the connection ended without TLS close_notify; check the HTTP proxy of the mesh \
+    gateway (HTTPS_PROXY) and its idle timeout";
+
 /// An error that terminated a relayed connection.
 #[derive(Debug)]
 pub(crate) struct RelayError {
@@ -210,10 +213,16 @@ impl Direction {
                         }
                         // Every read error except `UnexpectedEof` is a failure. rustls returns
                         // `UnexpectedEof` for EOF without a `close_notify` alert. Many clients
-                        // close that way, so it counts as a clean close, as in Go.
+                        // close that way, so it counts as a clean close by default, as in Go.
                         Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
                             self.bytes = None;
                             self.state = DirectionState::Flushing;
+                            return Poll::Ready(Err(CopyError::Sender(error)));
+                        }
+                        Poll::Ready(Err(_)) if from.requires_close_notify => {
+                            self.bytes = None;
+                            self.state = DirectionState::Flushing;
+                            let error = io::Error::new(io::ErrorKind::ConnectionReset, CUT);
                             return Poll::Ready(Err(CopyError::Sender(error)));
                         }
                         Poll::Ready(_) => {}

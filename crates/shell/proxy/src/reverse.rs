@@ -2,6 +2,7 @@
 //!
 //! The site's gateway dials the hub's, and both prove their identity with mutual TLS. The roles
 //! then reverse: the hub is the HTTP/2 client, and opens a `CONNECT` stream for each connection.
+//! The site's own calls take a *forward* tunnel, in which the site is the client.
 //! See `docs/internals/tunnels.md`.
 //!
 //! A [`Peering`] holds the state of its tunnels under one lock, and decides which of them may carry
@@ -9,6 +10,7 @@
 
 mod credentials;
 mod failure;
+mod forward;
 mod hub;
 mod peering;
 mod site;
@@ -16,7 +18,7 @@ mod tunnel;
 
 use std::{collections::HashMap, sync::Arc};
 
-use model::Str;
+use model::{PeerName, Str};
 use parking_lot::RwLock;
 
 pub(crate) use self::{
@@ -52,5 +54,20 @@ impl Sites {
 
     pub(crate) fn by_server_name(&self, name: &str) -> Option<Arc<Peering>> {
         self.0.read().by_server_name.get(name).cloned()
+    }
+}
+
+/// The peerings whose hubs a site dials.
+#[derive(Debug, Default)]
+pub(crate) struct Hubs(RwLock<HashMap<PeerName, Arc<Peering>>>);
+
+impl Hubs {
+    pub(crate) fn replace<'p>(&self, hubs: impl Iterator<Item = &'p Arc<Peering>>) {
+        let by_name = hubs.map(|it| (it.settings().credentials.peer.name.folded(), Arc::clone(it)));
+        *self.0.write() = by_name.collect();
+    }
+
+    pub(crate) fn by_name(&self, peer: &PeerName) -> Option<Arc<Peering>> {
+        self.0.read().get(&peer.folded()).cloned()
     }
 }

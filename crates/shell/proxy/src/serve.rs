@@ -1,5 +1,7 @@
 //! The path of an accepted connection: filter chain, TLS, authorization and forwarding.
 
+mod intentions;
+
 use std::{
     future::{Future, pending},
     io,
@@ -8,18 +10,20 @@ use std::{
     time::Duration,
 };
 
+use connector::gateway_report::ReportRequest;
 use mesh::{
     Decision,
     plan::{ChainMatch, Forwarding, HOST_WAS_REMOVED},
 };
-use model::{intention::Service, mesh::traffic::Reason};
+use model::mesh::traffic::Reason;
 use rustls::pki_types::CertificateDer;
 use tokio::{
     sync::watch,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
+use self::intentions::{authorize_by_plan, tcp_destination, wait_for_revocation};
 use crate::{
     authorizer::Authority,
     chain::{Chain, ChainHandle, ChainKey, ChainTable},
@@ -30,17 +34,15 @@ use crate::{
     flows::{FlowSpec, failure},
     http::{self, HttpContext, Pool, Undetected},
     log_throttle::ThrottledLog,
+    peer_servers,
     read_ahead::ReadAhead,
     relay::RelayError,
+    reverse::{OnStream, Peering},
     socket::{ResetOnDrop, Socket},
     stats::ListenerStats,
     stream::Stream,
     tcp_call::TcpCall,
 };
-
-/// Maximum delay before an intention change that the [`Authority`] already enforces appears in the
-/// proxy's plan.
-const MAX_PLAN_LAG: Duration = Duration::from_secs(90);
 
 /// The state that the connections of all listeners share.
 #[derive(Debug)]
@@ -62,6 +64,8 @@ pub(crate) struct Incoming {
     pub(crate) from: Option<SocketAddr>,
     pub(crate) table: watch::Receiver<Arc<ChainTable>>,
     pub(crate) stats: Arc<ListenerStats>,
+    /// Set for a stream of a forward tunnel, which reaches only the exports to this site.
+    pub(crate) site: Option<Arc<Peering>>,
 }
 
 /// A connection whose filter chain is known, and whose handshake is complete.
@@ -73,6 +77,7 @@ struct Downstream {
     local_uri: Option<String>,
     /// The name in the TLS handshake that the proxy has terminated, or else empty.
     server_name: String,
+    report: Option<ReportRequest>,
 }
 
 /// The reason that a connection ended before it could be authorized.
@@ -143,6 +148,21 @@ impl Server {
         self.connections.tasks.spawn(async move { server.serve(incoming, key, permit).await });
     }
 
+    /// Returns a function that accepts the streams of a tunnel like the connections of a listener.
+    pub(crate) fn stream_acceptor(
+        self: &Arc<Self>,
+        table: watch::Receiver<Arc<ChainTable>>,
+        stats: Arc<ListenerStats>,
+        site: Option<Arc<Peering>>,
+    ) -> OnStream {
+        let server = Arc::clone(self);
+        Arc::new(move |socket, from| {
+            let table = table.clone();
+            let stats = Arc::clone(&stats);
+            server.accept(Incoming { socket, from: Some(from), table, stats, site: site.clone() });
+        })
+    }
+
     /// Counts a connection that cannot be accepted, because no file descriptor is free.
     pub(crate) fn count_file_limit(&self, table: &ChainTable, error: &io::Error) {
         let chain = table.find(&ChainKey::default());
@@ -157,7 +177,12 @@ impl Server {
         self.connections.counters.flows.fail(flow, failure(reason, detail));
     }
 
-    async fn serve(&self, incoming: Incoming, key: ChainKey, permit: Option<HandshakePermit>) {
+    async fn serve(
+        self: &Arc<Self>,
+        incoming: Incoming,
+        key: ChainKey,
+        permit: Option<HandshakePermit>,
+    ) {
         let from = incoming.from;
         let stats = Arc::clone(&incoming.stats);
         let limit = incoming.table.borrow().handshake_timeout;
@@ -246,12 +271,12 @@ impl Server {
     /// Chooses the filter chain, and completes the TLS handshake if the chain has one. Sets
     /// `flow` once the connection is known to be a call.
     async fn set_up(
-        &self,
+        self: &Arc<Self>,
         incoming: Incoming,
         key: ChainKey,
         flow: &mut Option<FlowSpec>,
     ) -> Result<Downstream, SetupFailure> {
-        let Incoming { mut socket, table, stats, from } = incoming;
+        let Incoming { mut socket, table, stats, from, site: caller } = incoming;
         let needs_hello = table.borrow().needs_server_name();
         let hello = if needs_hello {
             ClientHello::read(&mut socket).await?
@@ -260,12 +285,16 @@ impl Server {
         };
         let sites = &self.dialer.routes.sites;
         let site = hello.server_name.as_deref().and_then(|name| sites.by_server_name(name));
-        if let Some((site, from)) = site.zip(from) {
-            Box::pin(site.accept(socket, &hello.bytes, from)).await?;
+        if let Some((site, from)) = site.zip(from).filter(|_| caller.is_none()) {
+            // The listener's own chains serve the streams, so a peer's limits count both ways in.
+            let on_stream =
+                self.stream_acceptor(table, Arc::clone(&stats), Some(Arc::clone(&site)));
+            Box::pin(site.accept(socket, &hello.bytes, from, stats, on_stream)).await?;
             return Err(SetupFailure::Tunnel);
         }
         let key = ChainKey { server_name: hello.server_name, ..key };
-        let found = table.borrow().find(&key).cloned();
+        let is_in_reach = caller.is_none_or(|site| site.is_exported(key.server_name.as_deref()));
+        let found = table.borrow().find(&key).filter(|_| is_in_reach).cloned();
         *flow = match &found {
             Some(chain) => chain.flow.clone(),
             None => table.borrow().unmatched_flow.clone().filter(|_| key.server_name.is_some()),
@@ -299,6 +328,7 @@ impl Server {
             uri,
             certificates,
             server_name,
+            report: hello.report.filter(|_| chain.tls.is_none()),
             local_uri: chain.tls.as_ref().and_then(|tls| tls.local_uri()).map(str::to_owned),
             chain: ChainHandle::new(table, key, chain, self.connections.suspension.clone()),
         })
@@ -399,13 +429,27 @@ impl Server {
                 flow.record_failure(error.to_failure());
             }
         };
+        let dialer = &self.dialer;
+        let report = downstream.report.filter(|_| peer_servers::may_report(dialer, cluster));
+        let client = &mut downstream.stream;
+        let dial = async {
+            match report {
+                Some(request) => {
+                    Box::pin(peer_servers::connect(dialer, cluster, client, request)).await
+                }
+                None => dialer.connect(cluster, flow.as_deref()).await,
+            }
+        };
         let Ok(Upstream { stream: mut upstream, target, permit: _permit }) =
-            Box::pin(self.dialer.connect(cluster, flow.as_deref())).await.map_err(count)
+            Box::pin(dial).await.map_err(count)
         else {
             stats.failed_connects.increment();
             // Reset the connection, so that the client does not mistake the close for an empty
-            // response.
-            return downstream.stream.enable_reset_on_drop();
+            // response. A reset could discard a report.
+            if report.is_none() {
+                downstream.stream.enable_reset_on_drop();
+            }
+            return;
         };
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
@@ -512,40 +556,6 @@ fn unmatched_failure(key: &ChainKey, has_read_hello: bool) -> SetupFailure {
         None => "the listener does not accept connections from this address".to_owned(),
     };
     SetupFailure::Unmatched(reason)
-}
-
-/// Returns the service whose intentions decide the chain's connections as a whole.
-fn tcp_destination(chain: &Chain) -> Option<Service> {
-    let authorization = chain.config.authorization.as_ref()?;
-    let is_tcp = matches!(chain.config.forwarding, Forwarding::Tcp { .. });
-    is_tcp.then(|| authorization.destination.clone())
-}
-
-/// Returns `None` if the chain has no authorization.
-fn authorize_by_plan(chain: &Chain, uri: &str) -> Option<Decision> {
-    let authorization = chain.config.authorization.as_ref()?;
-    Some(mesh::authorize(&authorization.rules, uri, &chain.trust, authorization.default))
-}
-
-/// Waits until the intentions in the plan no longer allow the client `uri`.
-///
-/// The [`Authority`] may have allowed the client because of an intention that has not reached the
-/// plan yet. An initial denial by the plan therefore counts as a revocation only if it persists for
-/// [`MAX_PLAN_LAG`].
-async fn wait_for_revocation(uri: &str, server_name: &str, mut handle: ChainHandle) {
-    let deadline = Instant::now() + MAX_PLAN_LAG;
-    let mut was_allowed = false;
-    while let Some(chain) = handle.configured() {
-        let is_allowed = !chain.denies_name(uri, server_name)
-            && authorize_by_plan(&chain, uri).is_none_or(|decision| decision.allowed);
-        drop(chain);
-        if is_allowed {
-            handle.changed().await;
-        } else if was_allowed || timeout_at(deadline, handle.changed()).await.is_err() {
-            return;
-        }
-        was_allowed = is_allowed;
-    }
 }
 
 #[cfg(test)]

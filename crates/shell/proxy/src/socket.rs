@@ -8,13 +8,13 @@ use std::{
     time::Duration,
 };
 
+use connector::forward::{ProxyFailure, ProxySettings};
 use mesh::{ApplicationAddress, HostPort};
 use rand::seq::SliceRandom;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpStream, UnixStream, lookup_host},
-    time::timeout,
 };
 
 use crate::tunnel_stream::TunnelStream;
@@ -56,11 +56,11 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
-    /// Connects to `address`. The caller enforces `limit`, which a host name's addresses share.
-    pub(crate) async fn connect(address: &ApplicationAddress, limit: Duration) -> io::Result<Self> {
+    /// Connects to `address`. The caller enforces a timeout.
+    pub(crate) async fn connect(address: &ApplicationAddress) -> io::Result<Self> {
         match address {
             ApplicationAddress::Tcp(address) => {
-                let stream = connect_tcp(address, limit).await?;
+                let stream = connect_tcp(address).await?;
                 configure_tcp(&stream);
                 Ok(Self::Tcp(stream))
             }
@@ -70,25 +70,33 @@ impl Socket {
 }
 
 /// Resolves a host name for each connection, so that a replaced load balancer is found at once, and
-/// tries its addresses in random order.
-pub(crate) async fn connect_tcp(address: &HostPort, limit: Duration) -> io::Result<TcpStream> {
+/// races its addresses in random order.
+pub(crate) async fn connect_tcp(address: &HostPort) -> io::Result<TcpStream> {
     if let Ok(ip) = address.address.parse::<IpAddr>() {
         return TcpStream::connect((ip, address.port)).await;
     }
     let mut addresses: Vec<SocketAddr> =
         lookup_host((&*address.address, address.port)).await?.collect();
     addresses.shuffle(&mut rand::rng());
-    // An address that drops packets must leave time for the others.
-    let share = if addresses.len() > 1 { limit / 3 } else { limit };
-    let mut error = io::Error::other("the host name resolved to no addresses");
-    for address in addresses {
-        error = match timeout(share, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => error,
-            Err(elapsed) => elapsed.into(),
-        };
-    }
-    Err(error)
+    Box::pin(connector::connect(addresses.as_slice())).await
+}
+
+/// Connects through the HTTP proxy that applies to `to`, if any. The caller enforces `limit`.
+pub(crate) async fn connect_through(
+    proxies: &ProxySettings,
+    to: &HostPort,
+    limit: Duration,
+) -> io::Result<TcpStream> {
+    let stream = match proxies.select(&to.address, to.port) {
+        // Time out before the caller does, so that the error names the proxy.
+        Some(proxy) => proxy
+            .connect(limit.mul_f64(0.9))
+            .await
+            .map_err(|error| io::Error::other(ProxyFailure { address: proxy.address(), error }))?,
+        None => connect_tcp(to).await?,
+    };
+    configure_tcp(&stream);
+    Ok(stream)
 }
 
 /// Enables `TCP_NODELAY` and keepalive. Errors are ignored, because they occur only if the

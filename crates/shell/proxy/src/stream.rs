@@ -32,6 +32,8 @@ pub(crate) struct Stream {
     /// This connection's part of `traffic`, in bytes.
     pub(crate) received: u64,
     pub(crate) sent: u64,
+    /// `true` if the relay takes an end of TLS without `close_notify` for a reset.
+    pub(crate) requires_close_notify: bool,
     /// Set if the other end's certificate names its host.
     registration: Option<Box<Registration>>,
 }
@@ -50,6 +52,7 @@ impl Stream {
             traffic: Arc::clone(traffic),
             received: 0,
             sent: 0,
+            requires_close_notify: false,
             registration: None,
         }
     }
@@ -66,6 +69,7 @@ impl Stream {
             traffic: Arc::clone(traffic),
             received: 0,
             sent: 0,
+            requires_close_notify: false,
             registration,
         }
     }

@@ -12,8 +12,8 @@ use tokio_util::sync::DropGuard;
 
 use crate::{
     chain::ChainTable,
-    reverse::{Credentials, OnStream, Peering, Role, Settings, SiteDialer},
-    serve::{Incoming, Server},
+    reverse::{Credentials, Peering, Role, Settings, SiteDialer},
+    serve::Server,
     stats::{ListenerEntry, ListenerStats},
     tls::Leaves,
     tunnel_stream::UnreadBudget,
@@ -82,6 +82,7 @@ impl TunnelPlan {
                 gateway: self.gateway,
                 gateway_count: tunnels.gateway_count,
                 listener: Arc::clone(listener),
+                exports: tunnels.site_exports.get(id).cloned(),
             };
             let settings =
                 Settings { credentials: Credentials::new(plan, peer, leaves, false), role };
@@ -92,7 +93,9 @@ impl TunnelPlan {
             }
         }
         self.server.dialer.routes.sites.replace(self.sites.values());
-        hubs.into_values().map(|hub| self.apply_hub(plan, leaves, hub)).collect()
+        let entries = hubs.into_values().map(|hub| self.apply_hub(plan, leaves, hub)).collect();
+        self.server.dialer.routes.hubs.replace(self.hubs.values().map(|hub| &hub.peering));
+        entries
     }
 
     fn apply_hub(&mut self, plan: &Plan, leaves: &Leaves, hub: &Hub) -> ListenerEntry {
@@ -130,13 +133,8 @@ impl TunnelPlan {
 
 impl HubState {
     fn start_dialer(&self, address: &HostPort, server: &Arc<Server>) -> DropGuard {
-        let shared = Arc::clone(server);
-        let table = self.table.subscribe();
-        let stats = Arc::clone(&self.stats);
-        let on_stream: OnStream = Arc::new(move |socket, from| {
-            let stats = Arc::clone(&stats);
-            shared.accept(Incoming { socket, from: Some(from), table: table.clone(), stats });
-        });
+        let on_stream =
+            server.stream_acceptor(self.table.subscribe(), Arc::clone(&self.stats), None);
         let dialer = SiteDialer {
             peering: Arc::clone(&self.peering),
             address: address.clone(),

@@ -4,7 +4,11 @@
 //! the reader sees after the data that arrived before it.
 //!
 //! A task for each stream copies received frames out of h2 at once. There, a small unread frame
-//! would keep a whole read buffer allocated, and the [`UnreadBudget`] could not count it.
+//! would keep a whole read buffer allocated, and the [`UnreadBudget`] could not count it. The task
+//! also passes written data on to h2, as the stream's window and the [`SharedLink`] permit.
+
+#[cfg(test)]
+mod link_tests;
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -25,9 +29,14 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::task::TaskTracker;
 
-use crate::{buffer::BUFFER_SIZE, log_throttle::ThrottledLog, stats::GaugeGuard};
+use crate::{
+    buffer::BUFFER_SIZE,
+    log_throttle::ThrottledLog,
+    shared_link::{Admitted, LinkShare, SharedLink},
+    stats::GaugeGuard,
+};
 
-/// Number of bytes in h2's queue from which a write waits.
+/// Number of unsent bytes from which a write waits.
 const MAX_UNSENT_BYTES: usize = 2 * BUFFER_SIZE;
 /// Approximate size of h2's record of a queued frame, in bytes.
 const FRAME_OVERHEAD: usize = 256;
@@ -56,21 +65,26 @@ struct Shared {
     state: Mutex<State>,
     unsent: Arc<Unsent>,
     reader: AtomicWaker,
-    task: AtomicWaker,
+    task: Arc<AtomicWaker>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// `None` once the stream has been reset.
     halves: Option<(SendStream<Chunk>, Receiving)>,
+    /// `None` once the end has been passed to h2, or the stream has been reset.
+    share: Option<LinkShare>,
+    /// Written data that h2 does not have yet.
+    backlog: VecDeque<Bytes>,
+    backlog_bytes: usize,
     unread: VecDeque<BytesMut>,
     unread_bytes: usize,
     has_received_end: bool,
-    has_sent_end: bool,
+    is_shut_down: bool,
     is_dropped: bool,
 }
 
-/// The size of a stream's chunks in h2's queue, and the task that waits for it to fall.
+/// The size of a stream's backlog and chunks, and the task that waits for it to fall.
 #[derive(Debug, Default)]
 struct Unsent {
     bytes: AtomicUsize,
@@ -83,6 +97,8 @@ struct Unsent {
 pub(crate) struct Chunk {
     bytes: Bytes,
     cost: usize,
+    /// Set on the last chunk of those that were admitted together.
+    _admitted: Option<Admitted>,
     unsent: Arc<Unsent>,
 }
 
@@ -201,23 +217,63 @@ impl Shared {
     /// Drops the halves, upon which h2 resets the stream unless both ends have closed it.
     fn release(&self, state: &mut State) {
         state.halves = None;
+        state.share = None;
+        state.backlog = VecDeque::new();
         self.reader.wake();
         self.unsent.writer.wake();
         self.task.wake();
     }
 
-    fn send(&self, state: &mut State, bytes: Bytes, is_end: bool) -> io::Result<()> {
-        let (send, _) = state.halves.as_mut().ok_or_else(reset_error)?;
-        let cost = bytes.len() + FRAME_OVERHEAD;
-        self.unsent.bytes.fetch_add(cost, SeqCst);
-        let chunk = Chunk { bytes, cost, unsent: Arc::clone(&self.unsent) };
-        send.send_data(chunk, is_end).map_err(|_| reset_error())
+    fn send(&self, state: &mut State, bytes: Bytes) -> io::Result<()> {
+        if state.halves.is_none() || state.is_shut_down {
+            return Err(reset_error());
+        }
+        self.unsent.bytes.fetch_add(bytes.len() + FRAME_OVERHEAD, SeqCst);
+        state.backlog_bytes += bytes.len();
+        state.backlog.push_back(bytes);
+        self.send_backlog(state).map_err(|_| reset_error())
     }
 
     fn send_end(&self, state: &mut State) -> io::Result<()> {
-        if !state.has_sent_end {
-            self.send(state, Bytes::new(), true)?;
-            state.has_sent_end = true;
+        if !state.is_shut_down {
+            state.halves.as_ref().ok_or_else(reset_error)?;
+            state.is_shut_down = true;
+            self.unsent.bytes.fetch_add(FRAME_OVERHEAD, SeqCst);
+        }
+        self.send_backlog(state).map_err(|_| reset_error())
+    }
+
+    /// Passes on only what h2 can write at once, so that a stream whose reader has stalled holds no
+    /// part of the link's window.
+    fn send_backlog(&self, state: &mut State) -> Result<(), h2::Error> {
+        let Some((send, _)) = &mut state.halves else { return Ok(()) };
+        let Some(share) = &mut state.share else { return Ok(()) };
+        let chunk = |bytes: Bytes, overhead: usize, admitted| {
+            let cost = bytes.len() + overhead;
+            Chunk { bytes, cost, _admitted: admitted, unsent: Arc::clone(&self.unsent) }
+        };
+        while state.backlog_bytes > 0 {
+            // Reserve ahead, because h2 wakes the task each time that the capacity grows.
+            if send.capacity() < state.backlog_bytes {
+                send.reserve_capacity(state.backlog_bytes + MAX_UNSENT_BYTES);
+            }
+            let mut admitted = share.admit(send.capacity().min(state.backlog_bytes));
+            let Some(mut length) = admitted.as_ref().map(|it| it.length) else { return Ok(()) };
+            state.backlog_bytes -= length;
+            while let Some(block) = state.backlog.front_mut().filter(|_| length > 0) {
+                let bytes = block.split_to(length.min(block.len()));
+                length -= bytes.len();
+                let mut overhead = 0;
+                if block.is_empty() {
+                    overhead = FRAME_OVERHEAD;
+                    state.backlog.pop_front();
+                }
+                send.send_data(chunk(bytes, overhead, admitted.take_if(|_| length == 0)), false)?;
+            }
+        }
+        if state.is_shut_down {
+            state.share = None;
+            send.send_data(chunk(Bytes::new(), FRAME_OVERHEAD, None), true)?;
         }
         Ok(())
     }
@@ -235,7 +291,12 @@ impl Shared {
     fn poll_task(&self, cx: &mut Context<'_>, budget: &UnreadBudget) -> Poll<()> {
         self.task.register(cx.waker());
         let mut state = self.state.lock();
+        if let Some((send, _)) = &mut state.halves {
+            // Register for the growth of the stream's window.
+            while let Poll::Ready(Some(Ok(_))) = send.poll_capacity(cx) {}
+        }
         let has_ended = state.poll_receive(cx, budget).is_ready()
+            || self.send_backlog(&mut state).is_err()
             || (state.is_dropped && self.poll_unsent_below(&state, cx, 1).is_ready());
         if has_ended {
             self.release(&mut state);
@@ -259,17 +320,20 @@ impl TunnelStream {
     /// `slot` counts the stream among those of its tunnel, for as long as h2 does.
     pub(crate) fn start(
         halves: (SendStream<Chunk>, Receiving),
+        link: &Arc<SharedLink>,
         slot: GaugeGuard,
         peering: u64,
         budget: &Arc<UnreadBudget>,
         tasks: &TaskTracker,
     ) -> Self {
+        let task = Arc::default();
+        let share = Some(LinkShare::new(link, &task));
         let shared = Arc::new(Shared {
             peering,
-            state: Mutex::new(State { halves: Some(halves), ..State::default() }),
+            state: Mutex::new(State { halves: Some(halves), share, ..State::default() }),
             unsent: Arc::default(),
             reader: AtomicWaker::new(),
-            task: AtomicWaker::new(),
+            task,
         });
         budget.streams.lock().insert(Arc::as_ptr(&shared).addr(), Arc::clone(&shared));
         let stream = Self {
@@ -373,7 +437,7 @@ impl AsyncWrite for TunnelStream {
         }
         // h2 closes a connection on which it receives many empty frames.
         if length > 0 {
-            self.shared.send(&mut state, bytes.into(), false)?;
+            self.shared.send(&mut state, bytes.into())?;
         }
         Poll::Ready(Ok(length))
     }
@@ -403,7 +467,7 @@ mod tests {
             state: Mutex::new(state),
             unsent: Arc::default(),
             reader: AtomicWaker::new(),
-            task: AtomicWaker::new(),
+            task: Arc::default(),
         });
         budget.used.fetch_add(size, SeqCst);
         budget.streams.lock().insert(Arc::as_ptr(&shared).addr(), Arc::clone(&shared));

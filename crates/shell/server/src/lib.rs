@@ -101,7 +101,7 @@ pub use options::{Bootstrap, ServerOptions};
 pub use peers::operations::{
     AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
     GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof,
-    RequirePeeringUpgrade, RetryPeering,
+    RequirePeerGroups, RequirePeeringUpgrade, RetryPeering,
 };
 pub use peers::{AcceptedStream, LocalPort};
 pub use proxy_status::ReportProxies;

@@ -29,7 +29,7 @@ use model::{
     peering::Diagnosis,
 };
 use serde::{Deserialize, Serialize};
-use state::{RequestId, Store};
+use state::{Reader, RequestId, Store, peer_groups::group_of};
 use troubleshoot::destination::{Facts, NoReply, Reachability};
 
 use crate::{
@@ -51,9 +51,9 @@ use crate::{
         operations::{
             AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish,
             GenerateToken, GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer,
-            RequestProof, RequirePeeringUpgrade, RetryPeering, delete_peering, diagnose_peerings,
-            establish, generate_token, inquire_of_peer, request_proof, require_peering_upgrade,
-            retry_peering,
+            RequestProof, RequirePeerGroups, RequirePeeringUpgrade, RetryPeering, delete_peering,
+            diagnose_peerings, establish, generate_token, inquire_of_peer, request_proof,
+            require_peering_upgrade, retry_peering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -134,6 +134,8 @@ operations! {
     Establish => (),
     /// Fails unless all servers support expiring tokens and one-way peerings.
     RequirePeeringUpgrade => (),
+    /// Fails unless all servers support peer groups.
+    RequirePeerGroups => (),
     /// Asks a peer to verify that the data imported from it is current. Returns the request's
     /// sequence number.
     RequestProof => u64,
@@ -217,6 +219,7 @@ impl Operation {
         match self {
             Self::RequestProof(_)
             | Self::RequirePeeringUpgrade(_)
+            | Self::RequirePeerGroups(_)
             | Self::DiagnosePeerings(_)
             | Self::InquireOfPeer(_)
             | Self::DialFromGateways(_)
@@ -277,10 +280,22 @@ impl Operation {
             Permission::unnamed(Resource::Peering, access, &Tenancy::of_partition(partition))
         };
         match self {
-            Self::GenerateToken(request) => peering_permission(Write, &request.partition),
-            Self::GrantPeerAccess(request) => request.required_permissions(),
+            Self::GenerateToken(GenerateToken { partition, peer_name, group, .. })
+            | Self::Establish(Establish { partition, peer_name, group, .. }) => {
+                // A member's new token can put another cluster in its place, and so in its group.
+                if group.is_some() || group_of(&Reader::new(store), partition, peer_name).is_some()
+                {
+                    model::peering::required_to_set_group(partition)
+                } else {
+                    peering_permission(Write, partition)
+                }
+            }
+            Self::RequirePeerGroups(it) => model::peering::required_to_set_group(&it.partition),
+            Self::GrantPeerAccess(request) => Required::All(vec![
+                Self::from(request.token.clone()).required_permissions(store),
+                request.required_permissions(),
+            ]),
             Self::AddPeerAccess(request) => request.required_permissions(),
-            Self::Establish(request) => peering_permission(Write, &request.partition),
             Self::RequirePeeringUpgrade(request) => peering_permission(Write, &request.partition),
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
@@ -384,9 +399,8 @@ impl OperationRouter {
             Operation::RequirePeeringUpgrade(_) => {
                 Outcome::RequirePeeringUpgrade(require_peering_upgrade(replica).await?)
             }
-            Operation::RequestProof(params) => {
-                Outcome::RequestProof(request_proof(peerings, &params))
-            }
+            Operation::RequirePeerGroups(it) => Outcome::RequirePeerGroups(it.run(replica).await?),
+            Operation::RequestProof(it) => Outcome::RequestProof(request_proof(peerings, &it)),
             Operation::DiagnosePeerings(params) => {
                 Outcome::DiagnosePeerings(diagnose_peerings(peerings, params).await?)
             }

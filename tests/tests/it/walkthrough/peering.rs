@@ -34,6 +34,11 @@ fn page_on_terms_runs_as_written() {
 }
 
 #[test]
+fn page_on_peer_groups_runs_as_written() {
+    assert_runs(&[CLUSTERS, PEERING], "docs/peering/groups.md");
+}
+
+#[test]
 fn page_on_shared_data_runs_as_written() {
     assert_runs(&[CLUSTERS, PEERING], "docs/peering/data.md");
 }

@@ -1,5 +1,6 @@
 //! Faults of the gateways, of the forward proxy and of the certificates, and the recovery.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use product_tests::hosts::{self, Host, Network, TIMEOUT};
@@ -145,11 +146,63 @@ fn establish_with_a_wrong_password_leads_to_the_cause_and_keeps_the_token() {
         let token = hub.ok("consul peering generate-token -name plant");
         let establish = format!("consul peering establish -name hub -peering-token {token}");
         let error = plant.fails(&establish);
-        assert!(error.contains("gateway.log"), "{error}");
+        assert!(error.contains("status 407") && !error.contains("user:wrong"), "{error}");
+        assert_eq!(outbound.proxy.wrong_passwords(), 1);
         let log = plant.ok("cat .local/state/consul/gateway.log");
         assert!(log.contains("407") && !log.contains("user:wrong"), "{log}");
         outbound.proxy.set_password("wrong");
+
+        outbound.proxy.set_forbidden(true);
+        assert!(plant.fails(&establish).contains("status 403"));
+        assert_eq!(outbound.proxy.forbidden(), 1);
+        outbound.proxy.set_forbidden(false);
+
+        // A filter of server names closes the connection after the proxy has accepted it.
+        let filter = outbound.proxy_host.inside(|| TcpListener::bind("127.0.0.1:0").unwrap());
+        outbound.proxy.set_backends(vec![filter.local_addr().unwrap()]);
+        std::thread::spawn(move || filter.incoming().for_each(drop));
+        let error = plant.fails(&establish);
+        assert!(error.contains("filters on the way must permit TLS server names"), "{error}");
+        outbound.route_to(&["hub-1"]);
         plant.ok(&establish);
+    });
+}
+
+#[test]
+fn only_retry_ends_the_pause_after_a_rejected_password() {
+    hosts::test(|network| {
+        let outbound = peered(network, &[]);
+        let plant = outbound.host("plant-1");
+        let proxy = &outbound.proxy;
+        let retry = "consul peering retry -name hub";
+        plant.eventually("consul peering doctor -name hub", "");
+        proxy.set_password("changed");
+        proxy.close_all();
+        wait_for_finding(plant, "tunnel.proxy-unauthorized");
+        // After this second rejection, the pause outlasts the test.
+        let error = plant.fails(retry);
+        let before = proxy.wrong_passwords();
+        plant.run("consul peering doctor -name hub");
+        assert!(error.contains("status 407"), "{error}");
+        assert_eq!(proxy.wrong_passwords(), before);
+        proxy.set_password(PASSWORD);
+        plant.ok(retry);
+    });
+}
+
+#[test]
+#[ignore = "release: repetitions"]
+fn stalled_handshake_behind_a_proxy_points_to_the_mtu() {
+    hosts::test(|network| {
+        let outbound = peered(network, &[]);
+        let plant = outbound.host("plant-1");
+        plant.eventually("consul peering doctor -name hub", "");
+        let silent = outbound.proxy_host.inside(|| TcpListener::bind("127.0.0.1:0").unwrap());
+        outbound.proxy.set_backends(vec![silent.local_addr().unwrap()]);
+        outbound.proxy.close_all();
+        let doctor = "consul peering doctor -name hub -format=json || true";
+        let report = plant.eventually(doctor, "tunnel.hub-unreachable");
+        assert!(report.contains("MTU") && !report.contains("set HTTPS_PROXY"), "{report}");
     });
 }
 

@@ -6,7 +6,7 @@ use product_tests::binary::{
     self, BINARY_ENV, FAILPOINTS_BINARY_ENV, LAST_RELEASE_ENV, ORACLE_ENV,
 };
 use product_tests::ecosystem::{self, CHART_VARIABLES, DATAPLANE_ENV, PACKAGE_ENV};
-use product_tests::{browser, clients, dig, mesh, namespace, openssl};
+use product_tests::{browser, clients, dig, link, mesh, namespace, openssl};
 
 use super::Candidate;
 use crate::gate::options::Options;
@@ -69,7 +69,7 @@ pub(super) fn prepare(
     let mut settings = Settings { may_skip: false, ..Settings::new(options) };
     dig::prepare()?;
     openssl::require()?;
-    if !matches!(part, Part::Upgrade | Part::Seeds | Part::Install) {
+    if !matches!(part, Part::Upgrade | Part::Links | Part::Seeds | Part::Install) {
         namespace::prepare()?;
         mesh::envoy::prepare()?;
     }
@@ -99,6 +99,10 @@ pub(super) fn prepare(
         Part::Pairwise => {
             variables.insert(LAST_RELEASE_ENV, upgrade::last_release()?.into());
             variables.insert("PATH", ecosystem::prepare_programs()?);
+        }
+        Part::Links => {
+            namespace::prepare()?;
+            link::prepare()?;
         }
         Part::Package => {
             ecosystem::prepare_host_root()?;

@@ -92,8 +92,11 @@ const fn kind_since(entry: &ConfigEntry) -> Since {
 }
 
 pub(super) fn write_entries(writer: &mut Writer<'_>) {
-    let groups =
-        writer.tables.config.rows().filter(|entry| matches!(entry, ConfigEntry::SamenessGroup(_)));
+    // The expansion of a peer group also reads the intentions for the destination `*`.
+    let groups = writer.tables.config.rows().filter(|entry| match entry {
+        ConfigEntry::ServiceIntentions(intentions) => &*intentions.name == "*",
+        _ => matches!(entry, ConfigEntry::SamenessGroup(_)),
+    });
     let groups: CachedEntries = groups.cloned().map(Arc::new).collect();
     for entry in writer.tables.config.rows() {
         if let Some(json) = convert(writer, entry, &groups) {

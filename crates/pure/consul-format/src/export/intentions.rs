@@ -8,6 +8,7 @@ use model::{
     intention::expand_groups,
     tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
+use state::{Reader, peer_groups};
 
 use super::writer::{Writer, is_default, named};
 
@@ -22,7 +23,9 @@ pub(super) fn convert_intentions(
         let peers = writer.tables.peerings.rows().map(|row| GroupMember::peer(&row.peering.name));
         peers.chain([GroupMember::partition(&default_name())]).collect()
     };
-    let mut entry = expand_groups(entry, groups, possible_members).unwrap_or_else(|| entry.clone());
+    let members = |group: &str| peer_groups::members(&Reader::new(writer.store), DEFAULT, group);
+    let mut entry =
+        expand_groups(entry, groups, members, possible_members).unwrap_or_else(|| entry.clone());
     let mut sources = std::mem::take(&mut entry.sources);
     // Convert the sources for all namespaces last, because one is kept for the default namespace
     // only if no other source has the same name there.
@@ -78,8 +81,11 @@ pub(super) fn convert_exports(
         service.namespace = default_name();
         let mut peers = Vec::new();
         for consumer in std::mem::take(&mut service.consumers) {
-            let members = if consumer.sameness_group.is_empty() {
-                vec![GroupMember { partition: consumer.partition, peer: consumer.peer }]
+            let members: Vec<GroupMember> = if consumer.sameness_group.is_empty() {
+                let names =
+                    peer_groups::expand(&Reader::new(writer.store), DEFAULT, &consumer.peer);
+                let member = |peer| GroupMember { partition: consumer.partition.clone(), peer };
+                names.into_iter().map(member).collect()
             } else {
                 let group = groups.sameness_group(DEFAULT, &consumer.sameness_group);
                 group.map(|group| group.all_members()).unwrap_or_default()

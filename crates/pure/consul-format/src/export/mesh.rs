@@ -180,6 +180,13 @@ pub(super) fn note_peering_terms(writer: &mut Writer<'_>) {
     }
 }
 
+pub(super) fn note_peer_groups(writer: &mut Writer<'_>) {
+    for group in writer.tables.peer_groups.below(&Key::of(&[DEFAULT])) {
+        let name = named("peer group", group);
+        writer.warn(format!("{name} is replaced by its members in exports and intentions"));
+    }
+}
+
 pub(super) fn note_peering_tombstones(writer: &mut Writer<'_>) {
     for tombstone in writer.tables.farewells.rows() {
         let name = named("peer", &tombstone.row.peering.name);

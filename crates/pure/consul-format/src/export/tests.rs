@@ -439,3 +439,27 @@ fn exports_that_a_one_way_peering_withholds_prevent_an_export() {
     cluster.write(&json!({"Kind": "exported-services", "Name": "default", "Services": services}));
     assert_eq!(cluster.export("1.22", true).unwrap_err().protective.len(), 1);
 }
+
+#[test]
+fn peer_groups_are_replaced_by_their_members() {
+    let mut cluster = Cluster::new();
+    let row = json!({"peering": {"ID": cluster.next_id(), "Name": "acme"}});
+    let generate = json!({"peering": row, "establishment": "s", "group": "shops"});
+    cluster.apply_json(json!({"PeeringGenerate": generate}));
+    let services = json!([{"Name": "db", "Consumers": [{"Peer": "group:shops"}]}]);
+    cluster.write(&json!({"Kind": "exported-services", "Name": "default", "Services": services}));
+    let sources = json!([{"Name": "web", "Peer": "group:shops", "Action": "deny"}]);
+    cluster.write(&json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}));
+    let export = cluster.export("1.22", false).unwrap();
+    for kind in ["exported-services", "service-intentions"] {
+        let text = entries(&export, kind)[0].to_string();
+        assert!(text.contains("acme") && !text.contains("group:"), "{text}");
+    }
+
+    for (name, peer, action) in [("db", "group:shops", "allow"), ("*", "acme", "deny")] {
+        let sources = json!([{"Name": "web", "Peer": peer, "Action": action}]);
+        cluster.write(&json!({"Kind": "service-intentions", "Name": name, "Sources": sources}));
+    }
+    let export = cluster.export("1.22", false).unwrap();
+    assert_eq!(entries(&export, "service-intentions").len(), 1, "only the denial remains");
+}

@@ -210,6 +210,7 @@ impl Fixture {
                 live: None,
             },
             establishment: model::Secret::new("token".to_owned()),
+            group: None,
         });
         let StoreReply::Index(epoch) =
             self.apply(Command::ImportBegin { id: id.clone(), peer_id: None })

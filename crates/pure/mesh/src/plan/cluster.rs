@@ -38,6 +38,10 @@ pub struct Cluster {
     pub is_last_resort: bool,
     #[serde(default, skip_serializing_if = "Transport::is_direct")]
     pub transport: Transport,
+    /// Makes the built-in proxy reset a connection whose endpoint ends TLS without `close_notify`.
+    /// A site may ask for it, because its HTTP proxy may end a connection cleanly at any point.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_close_notify: bool,
 }
 
 /// The way in which a cluster's connections leave the proxy. Envoy gets only `Direct`.
@@ -46,6 +50,7 @@ pub enum Transport {
     #[default]
     Direct,
     /// Through the HTTP proxy of the gateway's environment, if it has one for the endpoint.
+    /// Calls to an imported service share a forward tunnel if its hub accepts one.
     ForwardProxy,
     /// As a stream in a tunnel of the peering with this local ID. The cluster has no endpoints.
     Tunnel(Str),
@@ -114,6 +119,7 @@ impl Cluster {
             passive_health_check: None,
             preferred_locality: None,
             is_last_resort: false,
+            requires_close_notify: false,
             transport: Transport::Direct,
         }
     }

@@ -8,7 +8,10 @@
 //! Earlier releases ignore these fields. What remains of the plan then reaches no site and serves
 //! no export.
 
-use std::sync::LazyLock;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use model::{PeerName, Str, tenancy::default_name};
 use serde::{Deserialize, Serialize};
@@ -25,6 +28,10 @@ pub struct Tunnels {
     pub hubs: Vec<Hub>,
     /// The peers whose tunnels the gateway accepts on its ordinary listeners.
     pub sites: Vec<TunnelPeer>,
+    /// The server names of the exports to each of `sites`, by peering ID. A forward tunnel reaches
+    /// only these, and a site without an entry gets none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub site_exports: BTreeMap<Str, BTreeSet<Str>>,
     /// Name of the only listener that forwards to `sites`. `None` if there are none.
     pub listener: Option<Str>,
 }

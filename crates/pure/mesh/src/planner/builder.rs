@@ -34,6 +34,8 @@ pub(super) struct Builder<'r> {
     pub(super) is_built_in: bool,
     /// Set for a sidecar that the built-in proxy runs.
     pub(super) is_built_in_sidecar: bool,
+    /// `require_close_notify`, for a site's clusters of imported services.
+    pub(super) requires_close_notify: bool,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
     /// `max_request_headers_kb`, for every HTTP filter chain without a limit of its own.
@@ -76,6 +78,7 @@ impl<'r> Builder<'r> {
             default,
             is_built_in,
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
+            requires_close_notify: false,
             tracing_json: None,
             max_request_headers_kb: None,
             trusted_hops: None,
@@ -91,15 +94,29 @@ impl<'r> Builder<'r> {
         if matches!(self.plan.kind, ProxyKind::IngressGateway | ProxyKind::ApiGateway) {
             self.trusted_hops = self.read_trusted_hops(&merged.config);
         }
-        match merged.config.get("report_traffic") {
-            Some(value) if *value == false || *value == "false" => self.plan.destinations = None,
-            Some(value) if *value != true && *value != "true" && !value.is_null() => {
-                self.warn("report_traffic has no effect: set it to true or false".to_owned());
-            }
-            _ => {}
+        if !self.read_flag(&merged.config, "report_traffic", true) {
+            self.plan.destinations = None;
+        }
+        // Off by default, because a complete response may lack the alert too: Envoy and Go drop it
+        // if the socket is full, and a Connect-native service need not send it.
+        self.requires_close_notify = self.read_flag(&merged.config, "require_close_notify", false);
+        if self.requires_close_notify && !self.is_built_in {
+            self.warn("require_close_notify has no effect: use the built-in proxy".to_owned());
         }
         if merged.config.contains_key("xds_fetch_timeout_ms") {
             self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
+        }
+    }
+
+    fn read_flag(&mut self, config: &opaque::Config, key: &str, default: bool) -> bool {
+        match config.get(key) {
+            Some(value) if *value == false || *value == "false" => false,
+            Some(value) if *value == true || *value == "true" => true,
+            Some(value) if !value.is_null() => {
+                self.warn(format!("{key} has no effect: set it to true or false"));
+                default
+            }
+            _ => default,
         }
     }
 
@@ -107,12 +124,8 @@ impl<'r> Builder<'r> {
     fn read_trusted_hops(&mut self, config: &opaque::Config) -> Option<u32> {
         const SWITCH: &str = "envoy_gateway_use_remote_address";
         const HOPS: &str = "envoy_gateway_xff_num_trusted_hops";
-        match config.get(SWITCH) {
-            Some(value) if *value == false || *value == "false" => return None,
-            Some(value) if *value != true && *value != "true" && !value.is_null() => {
-                self.warn(format!("{SWITCH} has no effect: set it to true or false"));
-            }
-            _ => {}
+        if !self.read_flag(config, SWITCH, true) {
+            return None;
         }
         let hops = opaque::number(config, HOPS);
         if hops.is_none() && config.get(HOPS).is_some_and(|value| !value.is_null()) {

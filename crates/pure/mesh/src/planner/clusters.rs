@@ -7,6 +7,7 @@ use model::{
     catalog::PeerMeta,
     config_entry::{PassiveHealthCheck, Subset, UpstreamLimits},
     connect::service_sni,
+    peering::TunnelRole,
 };
 use state::Reader;
 
@@ -147,7 +148,8 @@ impl Builder<'_> {
         let namespace = namespace.clone();
         let name = name.clone();
         // Whatever the mode, only a hub's gateways reach a site, and only a site's reach the hub.
-        let needs_gateway = peering(self.reader, &scope).is_some_and(|row| row.tunnel.is_some());
+        let role = peering(self.reader, &scope).and_then(|row| row.tunnel);
+        let needs_gateway = role.is_some();
         let query = if needs_gateway
             || *gateway_mode == MeshGatewayMode::Local && self.check_local_gateway(partition)
         {
@@ -162,11 +164,17 @@ impl Builder<'_> {
             sni: sni.first().map(|sni| sni.to_ascii_lowercase()).unwrap_or_default().into(),
             spiffe_ids: spiffe_id,
         };
-        let cluster = Cluster {
+        let mut cluster = Cluster {
             protocol: Protocol::from(&protocol),
             tls: Some(tls),
+            requires_close_notify: self.requires_close_notify
+                && role.is_some_and(|it| it != TunnelRole::Hub),
             ..self.query_cluster(&description, query)
         };
+        // Envoy's default is too short for a handshake that passes a site's forward proxy.
+        if needs_gateway {
+            cluster.connect_timeout = CONNECT_TIMEOUT;
+        }
         NamedCluster { name: cluster_name, cluster }
     }
 

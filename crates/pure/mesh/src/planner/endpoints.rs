@@ -232,11 +232,15 @@ fn local_gateways(
     });
     reader.mark_filtered(instances.len() < total);
     state::exports::retain_verified_gateways(reader, &mut instances);
+    let row = peering(reader, scope);
+    if let Some(row) = &row {
+        state::tunnels::retain_carriers(row, &mut instances);
+    }
     let all = Selection::default();
     let gateways = instances.iter().filter_map(|it| all.endpoint(it)).collect();
     let mut gateways = with_error(UniqueEndpoints::new(gateways).list);
     // Gateways never forward to each other, so only those with a tunnel can reach a site.
-    if let Some(row) = peering(reader, scope).filter(|row| row.is_tunnelled()) {
+    if let Some(row) = row.filter(|row| row.is_tunnelled()) {
         let tunnel_listener = |gateway: &CheckServiceNode| {
             let address = gateway.node.address.clone();
             Some(Endpoint {

@@ -20,8 +20,8 @@ use super::{
     public_listener::handshake_timeout,
 };
 use crate::{
-    plan::{ChainMatch, Cluster, Direction, Discovery, FilterChain, Listener},
-    sidecar::{BindAddress, HostPort},
+    plan::{ChainMatch, Cluster, Direction, Discovery, FilterChain, Listener, Transport},
+    sidecar::{BindAddress, CONNECT_TIMEOUT, HostPort},
 };
 
 /// Consul's settings that no proxy applies.
@@ -129,9 +129,24 @@ pub(super) fn add_listener(
 
 /// Returns a plain cluster with the gateway's `connect_timeout_ms`.
 pub(super) fn cluster(service: &NodeService, description: &str, discovery: Discovery) -> Cluster {
+    cluster_over(Transport::Direct, service, description, discovery)
+}
+
+/// Like [`cluster`], but a forward proxy has a longer default, because `CONNECT` can take seconds.
+pub(super) fn cluster_over(
+    transport: Transport,
+    service: &NodeService,
+    description: &str,
+    discovery: Discovery,
+) -> Cluster {
     let cluster = Cluster::new(description.into(), discovery);
+    let default = if transport == Transport::ForwardProxy {
+        CONNECT_TIMEOUT
+    } else {
+        cluster.connect_timeout
+    };
     let timeout = opaque::positive_millis(&service.proxy.config, "connect_timeout_ms");
-    Cluster { connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
+    Cluster { connect_timeout: timeout.unwrap_or(default), transport, ..cluster }
 }
 
 /// Parses a peer's `HOST:PORT`, where an IPv6 address may lack its brackets.
@@ -192,6 +207,10 @@ impl NamedChains {
 
     pub(super) fn get(&self, server_name: &str) -> Option<&FilterChain> {
         self.0.get(&*server_name.to_ascii_lowercase())
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &Str> {
+        self.0.keys()
     }
 
     pub(super) fn into_vec(self) -> Vec<FilterChain> {

@@ -24,7 +24,7 @@ use model::{
     error_phrase::NO_LISTENER_PERMISSION,
     mesh::discovery_chain::{Chain, Overrides, ServiceId},
     mesh::traffic::FlowEnd,
-    peering::{PeerRoute, is_outbound_only},
+    peering::{ANNOUNCED_ADDRESS, PeerRoute, announced_address, is_outbound_only},
     tenancy::DEFAULT,
 };
 use state::{
@@ -43,7 +43,7 @@ use super::{
 };
 use crate::plan::{
     ClientCertHeader, Cluster, Direction, Discovery, Endpoint, Endpoints, EndpointsQuery,
-    FilterChain, Forwarding, Health, Identity, Protocol, Transport, Tunnels, local_end,
+    FilterChain, Forwarding, Health, Identity, Protocol, Transport, local_end,
 };
 
 /// A destination to which TLS passes through, under a cluster that is named after its server name.
@@ -75,6 +75,11 @@ pub(super) fn plan(builder: &mut Builder<'_>, proxy: &LocalProxy) {
             "the gateway opens {NO_LISTENER_PERMISSION} mesh:read, and mesh:write to serve HTTP \
              services"
         ));
+    }
+
+    let announced = service.proxy.config.get(ANNOUNCED_ADDRESS);
+    if announced.is_some() && announced_address(service).is_none() {
+        builder.warn(format!("{ANNOUNCED_ADDRESS} has no effect: set it to HOST:PORT"));
     }
 
     let binds = gateway::binds(builder, service);
@@ -273,14 +278,14 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
     peers.sort_by_key(|(_, bundle)| bundle.create_index);
     let mut owners: BTreeMap<String, &PeerName> = BTreeMap::new();
     let site_names = tunnels::SiteNames::read(builder);
+    let sites = builder.plan.tunnels.iter().flat_map(|tunnels| &tunnels.sites);
+    let sites: BTreeSet<PeerName> = sites.map(|site| site.name.clone()).collect();
     let mut imports = Vec::new();
     for (row, bundle) in peers {
         let peer = &row.peering.name;
         let suffix = format!(".external.{}", bundle.trust_domain).to_ascii_lowercase();
         let scope = Scope::peer(&partition, peer);
-        let has_site = |it: &Tunnels| it.sites.iter().any(|site| site.name == *peer);
-        let accepts_tunnel =
-            row.is_tunnelled() && builder.plan.tunnels.as_ref().is_some_and(has_site);
+        let accepts_tunnel = row.is_tunnelled() && sites.contains(peer);
 
         // Accept only server names in the peer's trust domain, so that the peer cannot attract the
         // traffic of another cluster.
@@ -339,8 +344,7 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
                     EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false };
                 (Discovery::Query(query), transport_to_peers(service))
             };
-            let cluster =
-                Cluster { transport, ..gateway::cluster(service, &description, discovery) };
+            let cluster = gateway::cluster_over(transport, service, &description, discovery);
             let passthrough = add_passthrough(builder, &sni, cluster);
             builder.count_calls(|it| &mut it.clusters, &passthrough.cluster, imported);
             imports.push(passthrough);
@@ -376,8 +380,9 @@ fn control_plane(
             addresses.iter().filter_map(|it| endpoint(it)).collect();
         if !endpoints.is_empty() {
             let endpoints = Endpoints::new(endpoints.into_iter().collect(), None);
-            let cluster = gateway::cluster(service, &server_name, Discovery::Static(endpoints));
-            let cluster = Cluster { transport: transport_to_peers(service), ..cluster };
+            let transport = transport_to_peers(service);
+            let discovery = Discovery::Static(endpoints);
+            let cluster = gateway::cluster_over(transport, service, &server_name, discovery);
             peer_servers.push(add_passthrough(builder, &server_name, cluster));
         }
     }

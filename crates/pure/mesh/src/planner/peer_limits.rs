@@ -92,15 +92,16 @@ fn required_names(
         let unnamed = peered_sni("", &tenancy, peer, local_domain).to_ascii_lowercase();
         format!(".{}", unnamed.trim_start_matches('.')).into()
     };
-    let mut required = Vec::new();
-    for limited in origins {
-        let is_member = |peer: &&PeerName| origin(builder, peer).as_ref() == Some(limited);
-        let peers: BTreeSet<PeerName> = callers.iter().filter(is_member).cloned().collect();
-        if !peers.is_empty() {
-            let suffixes = peers.iter().map(suffix).collect();
-            let (trust_domain, partition) = limited.clone();
-            required.push(RequiredName { trust_domain, partition, peers, suffixes });
+    let mut by_origin = BTreeMap::<Origin, BTreeSet<PeerName>>::new();
+    for peer in callers {
+        if let Some(limited) = origin(builder, peer).filter(|it| origins.contains(it)) {
+            by_origin.entry(limited).or_default().insert(peer.clone());
         }
+    }
+    let mut required = Vec::new();
+    for ((trust_domain, partition), peers) in by_origin {
+        let suffixes = peers.iter().map(suffix).collect();
+        required.push(RequiredName { trust_domain, partition, peers, suffixes });
     }
     if !required.is_empty() && is_passed_through(builder, service) { required } else { Vec::new() }
 }

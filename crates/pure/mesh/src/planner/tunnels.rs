@@ -91,6 +91,10 @@ pub(super) fn add(
         match listener_address(proxy, binds) {
             Ok(address) => {
                 tunnels.sites = rows.iter().filter_map(|row| other_end(builder, row)).collect();
+                for site in &tunnels.sites {
+                    let names = exports.get(&site.name).into_iter().flat_map(NamedChains::names);
+                    tunnels.site_exports.insert(site.peering_id.clone(), names.cloned().collect());
+                }
                 bind = (!tunnels.sites.is_empty()).then(|| Bind { name: LISTENER.into(), address });
             }
             Err(problem) => builder.warn(format!("the gateway accepts no tunnels: {problem}")),

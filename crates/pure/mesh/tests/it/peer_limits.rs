@@ -94,3 +94,19 @@ fn sidecar_of_a_tcp_export_requires_a_limited_peers_own_name() {
     set_protocol(&mut cluster, "web", "http");
     assert!(public_chain(&sidecar::plan(&cluster)).required_names.is_empty());
 }
+
+#[test]
+fn each_member_has_the_limits_of_its_group_unless_it_has_its_own() {
+    let mut cluster = exporter();
+    export(&mut cluster, &["web"], &["group:shops"]);
+    for name in ["west", "north"] {
+        let member = json!({"partition": "default", "name": name, "group": "shops"});
+        cluster.apply(&json!({"PeerGroupPut": member}));
+    }
+    let terms = json!({"Partition": "default", "Name": "group:shops", "MaxRate": 5});
+    cluster.apply(&json!({"PeeringTermsPut": {"terms": terms}}));
+    limit_west(&mut cluster, json!({"MaxRate": 9}));
+    let planned = plan(&cluster);
+    let rates = ["west", "north"].map(|peer| chain(&planned, &server_name(peer)).max_rate);
+    assert_eq!(rates, [Some(9), Some(5)]);
+}

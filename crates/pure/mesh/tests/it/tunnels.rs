@@ -12,7 +12,7 @@ use state::{Reader, Reply};
 use crate::{
     cluster::{Cluster, plan_query},
     gateway_fixture::*,
-    sidecar::{EAST_DB, WEB, authorizer, endpoints, ports, with_upstream},
+    sidecar::{EAST_DB, WEB, authorizer, endpoints, ports, with_proxy, with_upstream},
 };
 
 const KIND: &str = "mesh-gateway";
@@ -246,6 +246,7 @@ fn site_serves_each_hub_only_its_own_exports() {
     assert_eq!(found.listeners.len(), 1);
     assert_eq!(server_names(&found.listeners[0]), to_peers);
     let proxied = found.clusters.iter().filter(|(_, it)| it.transport == Transport::ForwardProxy);
+    assert!(proxied.clone().all(|(_, it)| it.connect_timeout.as_secs() == 10));
     assert_eq!(proxied.map(|(name, _)| &**name).collect::<Vec<_>>(), to_peers);
 
     export(&mut cluster, &["a"], &["south"]);
@@ -339,5 +340,63 @@ fn sidecars_of_a_site_never_bypass_its_gateway() {
         assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::NoLocalGateway));
         configure(&mut cluster, &json!({"outbound_only": true}));
         assert_eq!(ports(&cluster, "db?"), Ok(vec![8443]));
+    }
+}
+
+#[test]
+fn sidecars_call_a_hub_only_through_outbound_only_gateways() {
+    let mut cluster = with_upstream(json!({
+        "DestinationName": "db", "DestinationPeer": "east", "MeshGateway": {"Mode": "local"},
+    }));
+    configure(&mut cluster, &json!({"outbound_only": true}));
+    dial(&mut cluster, "east", "site");
+    let inbound = json!({"ID": "gw", "Service": "gw", "Kind": KIND, "Port": 9443});
+    cluster.register("node-2", &inbound, "passing");
+    assert_eq!(ports(&cluster, "db?"), Ok(vec![8443]));
+}
+
+#[test]
+fn announced_address_must_have_a_host_and_a_port() {
+    let mut cluster = hub();
+    for (address, is_valid) in
+        [("a.example:1", true), ("[::1]:1", true), ("a", false), (":1", false), ("a:0", false)]
+    {
+        configure(&mut cluster, &json!({"announced_address": address}));
+        assert_eq!(warns(&built_in(&cluster), "announced_address"), !is_valid, "{address}");
+    }
+}
+
+#[test]
+fn hub_lists_for_each_site_only_the_exports_to_it() {
+    let mut cluster = hub();
+    accept(&mut cluster, "shop", true);
+    cluster.register("node-2", &sidecar("a"), "passing");
+    export(&mut cluster, &["a"], &["plant", "west"]);
+    let listed = built_in(&cluster).tunnels.unwrap().site_exports;
+    assert_eq!(json!(listed), json!({"plant": [exported("a", "plant")], "shop": []}));
+}
+
+#[test]
+fn only_the_sidecars_of_a_site_require_close_notify_and_only_on_request() {
+    for (role, setting, expected) in [
+        ("site", None, false),
+        ("one-way", None, false),
+        ("site", Some(true), true),
+        ("one-way", Some(true), true),
+        ("hub", Some(true), false),
+        ("", Some(true), false),
+    ] {
+        let upstream =
+            json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindPort": 9191});
+        let config = setting.map_or_else(|| json!({}), |it| json!({"require_close_notify": it}));
+        let mut cluster = with_proxy(json!({"Upstreams": [upstream], "Config": config}));
+        if matches!(role, "site" | "one-way") {
+            dial(&mut cluster, "east", role);
+        } else {
+            accept(&mut cluster, "east", role == "hub");
+        }
+        let query = PlanQuery { implementation: Implementation::BuiltIn, ..plan_query(WEB) };
+        let found = planner::plan(&cluster.reader(), &query).unwrap();
+        assert_eq!(found.clusters.values().any(|it| it.requires_close_notify), expected, "{role}");
     }
 }

@@ -154,6 +154,7 @@ mod tests {
             (json!({"Members": [{"Peer": "a", "Partition": "b"}]}), "Members[0]: set exactly one"),
             (json!({"Members": [{"Peer": "*"}]}), "Members[0]: a name may contain only"),
             (json!({"Members": [{"Peer": "a"}, {"Peer": "a"}]}), "Members[1]: this member is"),
+            (json!({"Members": [{"Peer": "group:a"}]}), "Members[0]: a name may contain only"),
             (json!({"Members": many}), "Members has more than 256"),
             (json!({"Members": [{"Peer": "a"}], "DefaultForFailover": true}), "DefaultForFailover"),
         ] {

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::group::MemberTerms;
 use super::terms::{PeeringTerms, Period};
 use super::tunnel::TunnelSummary;
-use crate::{Timestamp, import_quota::QuotaStatus};
+use crate::{Str, Timestamp, import_quota::QuotaStatus};
 
 /// Stream status that Proconsul reports in addition to Consul's fields. The leader fills it in when
 /// the peering is read. It is never stored.
@@ -50,12 +51,22 @@ pub struct LiveStatus {
     /// This cluster's terms for the peer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<Arc<PeeringTerms>>,
+    /// The origins of `terms`, if the peer is in a group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_terms: Option<Box<MemberTerms>>,
     /// The suspension and the end date that the peer last announced.
     #[serde(default)]
     pub peer_period: Period,
     /// `true` if this cluster is a site, and the peer has not confirmed that it accepts tunnels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub peer_rejects_tunnel: bool,
+    /// This cluster's addresses that the dialer has acknowledged to this leader. Set only for a
+    /// read of the peering itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmed_addresses: Vec<Str>,
+    /// `true` if the dialer has stated that it dials those addresses, and not only its token's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_addresses: bool,
     /// Set only for a read of the peering itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tunnel: Option<Box<TunnelSummary>>,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use syntax::{decoder::Fields, gotime};
 
+use super::name::{InvalidGroupName, referenced_group, validate_group};
 use crate::{
     PeerName, QualifiedName, Str, Timestamp, label::is_dns_label, sanitize_name, tenancy::DEFAULT,
 };
@@ -41,6 +42,8 @@ pub struct PeeringTerms {
 pub enum InvalidTerms {
     #[error("\"{}\" is not a valid peer name; use lowercase letters, digits and '-'", sanitize_name(.0))]
     Name(String),
+    #[error(transparent)]
+    Group(InvalidGroupName),
     #[error(
         "\"{}\" is not an end date; write it as 2027-06-30 or 2027-06-30T18:00:00+02:00",
         sanitize_name(.0)
@@ -63,10 +66,10 @@ impl PeeringTerms {
         Self { partition, name, ..Self::default() }
     }
 
-    /// Reads terms that a user wrote. The name and the indexes of a response are ignored, so that
-    /// it can be edited and sent back.
+    /// Reads terms that a user wrote. The read-only fields of a response and of `terms read` are
+    /// ignored, so that either can be edited and sent back.
     pub fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidTerms> {
-        fields.ignore(&["Name", "CreateIndex", "ModifyIndex"]);
+        fields.ignore(&["Name", "CreateIndex", "ModifyIndex", "Effective"]);
         let terms = Self {
             partition: fields.text("Partition"),
             suspended: fields.flag("Suspended").unwrap_or_default(),
@@ -102,8 +105,42 @@ impl PeeringTerms {
         terms
     }
 
+    /// Returns the terms in effect for a member of a group. Its own allow-list and limits override
+    /// the group's. Either's suspension, end date and hiding of instances hold.
+    pub fn with_group(&self, group: &Self) -> Self {
+        Self {
+            partition: self.partition.clone(),
+            name: self.name.clone(),
+            suspended: self.suspended || group.suspended,
+            ends_at: self.ends_at.into_iter().chain(group.ends_at).min_by_key(|end| end.0),
+            imports: self.imports.clone().or_else(|| group.imports.clone()),
+            hide_instances: self.hide_instances || group.hide_instances,
+            max_rate: self.max_rate.or(group.max_rate),
+            max_connections: self.max_connections.or(group.max_connections),
+            create_index: self.create_index,
+            modify_index: self.modify_index,
+        }
+    }
+
+    /// Describes the terms in effect for a member of a group, with the origin of each value.
+    pub fn describe_with_group(&self, group: &Self) -> Vec<(&'static str, String)> {
+        let own = self.describe();
+        let shared = group.describe();
+        let with_origin = |term: (&'static str, String)| {
+            let origin = match (own.contains(&term), shared.contains(&term)) {
+                (true, false) => "own".to_owned(),
+                (true, true) => format!("own, and from {}", group.name),
+                (false, _) => format!("from {}", group.name),
+            };
+            (term.0, format!("{} ({origin})", term.1))
+        };
+        self.with_group(group).describe().into_iter().map(with_origin).collect()
+    }
+
     pub fn validate(&self) -> Result<(), InvalidTerms> {
-        if !is_dns_label(&self.name) {
+        if let Some(group) = referenced_group(&self.name) {
+            validate_group(group).map_err(InvalidTerms::Group)?;
+        } else if !is_dns_label(&self.name) {
             return Err(InvalidTerms::Name(self.name.to_string()));
         }
         let imports = self.imports.as_deref().unwrap_or_default();
@@ -286,6 +323,33 @@ mod tests {
             expected[name] = Value::Null;
             assert_eq!(Ok(merged), read(&expected), "{name}");
         }
+    }
+
+    #[test]
+    fn own_terms_override_a_group_but_never_extend_its_period() {
+        let group = json!({
+            "Suspended": true, "EndsAt": "2027-06-30", "Imports": [], "MaxRate": 2,
+            "MaxConnections": 3,
+        });
+        let group = PeeringTerms { name: "group:shops".into(), ..read(&group).unwrap() };
+        assert_eq!(group.validate(), Ok(()));
+        let own = read(&json!({"EndsAt": "2028-01-01", "Imports": ["db"], "MaxRate": 9})).unwrap();
+        let expected = json!({
+            "Suspended": true, "EndsAt": "2027-06-30", "Imports": ["db"], "MaxRate": 9,
+            "MaxConnections": 3,
+        });
+        assert_eq!(Ok(own.with_group(&group)), read(&expected));
+        assert_eq!(group.with_group(&own).period(), group.period());
+        for name in ["group:", "group:A", "group:unset", "group:group:a"] {
+            assert!(PeeringTerms::new("default".into(), name.into()).validate().is_err(), "{name}");
+        }
+    }
+
+    #[test]
+    fn effective_terms_are_ignored_and_a_group_is_rejected() {
+        let shown = json!({"MaxRate": 9, "Effective": {"Group": "shops", "Suspended": true}});
+        assert_eq!(read(&shown).unwrap(), read(&json!({"MaxRate": 9})).unwrap());
+        assert!(decode(&json!({"Group": "shops"}), PeeringTerms::read).is_err());
     }
 
     #[test]

@@ -45,7 +45,10 @@ impl Fixture {
             live: None,
         };
         let establishment = model::Secret::new("token".to_owned());
-        apply(&mut store, Command::PeeringGenerate { peering, establishment, expires_at: None });
+        apply(
+            &mut store,
+            Command::PeeringGenerate { peering, establishment, expires_at: None, group: None },
+        );
         let writer = new_writer(&mut store);
         Self { store, writer, now: 0, next_ticket: 0 }
     }

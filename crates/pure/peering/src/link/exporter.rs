@@ -82,6 +82,9 @@ pub(super) struct Exporter {
     /// The services that the peer stored when it subscribed. Cleared when a service list or a
     /// withdrawal may have removed one of them.
     stored_at_peer: StoredServices,
+    /// The server addresses that were last read. They are not read while a version is in flight.
+    offered_addresses: Vec<Str>,
+    confirmed_addresses: Vec<Str>,
     pub(super) removals: RemovalFeed,
 }
 
@@ -183,6 +186,9 @@ impl Exporter {
         {
             self.clear_over_quota(&key);
             self.transfers.on_ack(&key);
+            if key == ResourceKey::ServerAddresses {
+                self.confirmed_addresses.clone_from(&self.offered_addresses);
+            }
             if key == ResourceKey::TrustBundle {
                 self.removals.on_ack();
             }
@@ -340,6 +346,7 @@ impl Exporter {
         status.supports_proofs = self.supports_proofs;
         status.unacknowledged = self.window.len();
         status.unsent = self.unsent();
+        status.confirmed_addresses.clone_from(&self.confirmed_addresses);
         if self.subscriptions.contains(&Resource::TrustBundle) {
             status.removals = Some(self.removals.status.clone());
         }

@@ -125,6 +125,12 @@ pub struct LinkStatus {
     /// `true` if the peer dials, and has not shown that it reaches the servers' `ports.grpc_tls`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_need_grpc_port: bool,
+    /// This cluster's addresses that the dialer has stored and acknowledged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmed_addresses: Vec<Str>,
+    /// `true` if the dialer has stated that it dials those addresses, and not only its token's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_addresses: bool,
     /// `None` until the peer has subscribed to the trust bundle. Only the leader has it.
     #[serde(skip)]
     pub removals: Option<RemovalStatus>,

@@ -281,3 +281,19 @@ fn rejected_import_is_reported_and_resent_on_change() {
     assert_eq!(sim.acceptor.sent_ids(before), ["web"]);
     assert_eq!(sim.dialer.statuses("web").len(), 2);
 }
+
+#[test]
+fn address_is_confirmed_only_while_the_dialer_is_known_to_store_it() {
+    let mut sim = synced_simulation();
+    for (until, is_stalled, addresses, expected) in
+        [(2_000, false, ["a:1", "b:1"], "a:1 b:1"), (3_000, true, ["b:1", "c:1"], "b:1")]
+    {
+        sim.dialer.store_stalled = is_stalled;
+        sim.change_acceptor_exports(|catalog| {
+            catalog.addresses = addresses.map(str::to_owned).into();
+            ExportsChanged { addresses: true, ..ExportsChanged::default() }
+        });
+        sim.run_until(until);
+        assert_eq!(sim.acceptor.link.status().confirmed_addresses.join(" "), expected);
+    }
+}

@@ -32,7 +32,8 @@ fn address_of_an_outbound_only_gateway_is_never_exported() {
     // This peer has dialed the cluster, so it gets no tunnel.
     assert_eq!(exported(&cluster, "east"), [(unreachable(), CheckStatus::Critical)]);
     add_gateway(&mut cluster, "b", false);
-    assert_eq!(exported(&cluster, "hub"), [("10.0.0.8".to_owned(), CheckStatus::Passing)]);
+    assert_eq!(exported(&cluster, "hub"), [(unreachable(), CheckStatus::Passing)]);
+    assert_eq!(exported(&cluster, "east"), [("10.0.0.8".to_owned(), CheckStatus::Passing)]);
 }
 
 #[test]

@@ -116,6 +116,7 @@ impl Simulation {
             peering,
             establishment: establishment.clone(),
             expires_at: None,
+            group: None,
         };
         self.last_activity = now;
         if let Reply::Rejected(_) = self.sides[acceptor].apply(command, now) {
@@ -141,7 +142,8 @@ impl Simulation {
         self.log_trace(|_| format!("side {dialer}: operator establishes with a new token"));
         let fields = json!({"PeerID": &*id, "PeerServerAddresses": ["192.0.2.7:8503"]});
         let peering = self.new_peering_row(dialer, serial + 1_000_000, fields);
-        self.sides[dialer].apply(Command::PeeringEstablish { peering, active: pending }, now);
+        self.sides[dialer]
+            .apply(Command::PeeringEstablish { peering, active: pending, group: None }, now);
     }
 
     fn new_peering_row(

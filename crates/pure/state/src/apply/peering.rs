@@ -8,7 +8,7 @@ use model::{
 };
 
 use super::{
-    catalog, former_peers, import_budget, import_staging,
+    catalog, former_peers, group_membership, import_budget, import_staging,
     peering_history::{self, Event},
     peering_tombstones,
     transaction::Transaction,
@@ -75,6 +75,7 @@ pub(super) fn generate_token(
     row: &StoredPeering,
     establishment: &Secret<String>,
     expires_at: Option<Timestamp>,
+    group: Option<&Str>,
 ) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
     check_can_generate(tx.store, &row.peering.partition, &row.peering.name)?;
@@ -87,6 +88,7 @@ pub(super) fn generate_token(
             row.peering.id.clone()
         }
     };
+    group_membership::join(tx, &row.peering, group);
     peering_history::end_token(tx, &id);
     let mut secrets = secrets(tx.store, &id);
     secrets.establishment = Some(establishment.clone());
@@ -198,6 +200,7 @@ pub(super) fn establish(
     tx: &mut Transaction<'_>,
     row: &StoredPeering,
     active: &Secret<String>,
+    group: Option<&Str>,
 ) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
     check_can_establish(tx.store, &row.peering.partition, &row.peering.name)?;
@@ -223,6 +226,7 @@ pub(super) fn establish(
     }
     let id = next.peering.id.clone();
     put_peering(tx, next);
+    group_membership::join(tx, &row.peering, group);
     let secrets = PeeringSecrets { active: Some(active.clone()), ..PeeringSecrets::default() };
     tx.put(|store| &mut store.secrets, Key::of(&[&id]), secrets);
     peering_tombstones::remove_for_peer(tx, &row.peering.peer_id);
@@ -254,6 +258,7 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
         return Reply::Bool(true);
     }
     peering_tombstones::create(tx, &stored);
+    group_membership::set(tx, &stored.peering, None);
     let row = StoredPeering {
         peering: Peering {
             state: PeeringState::Deleting,
@@ -288,6 +293,7 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
         return Reply::Bool(false);
     }
     revoke_stream(tx, id);
+    group_membership::set(tx, &row.peering, None);
     row.peering.state = PeeringState::Terminated;
     put_peering(tx, row);
     Reply::Bool(true)

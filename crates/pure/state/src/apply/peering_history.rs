@@ -3,7 +3,11 @@
 //! Comparing the two stores is not enough, because the running one may itself come from an older
 //! snapshot. Records do not expire, because a backup can be of any age.
 
-use model::{Secret, acl::fingerprint, peering::PeeringSecrets};
+use model::{
+    Secret, Str,
+    acl::fingerprint,
+    peering::{PeeringSecrets, group_reference, referenced_group},
+};
 
 use super::transaction::Transaction;
 use crate::{Key, Store, apply_version::PEERING_HISTORY_VERSION};
@@ -19,6 +23,10 @@ pub(crate) enum Event<'a> {
     TermsLifted,
     /// Either side deleted the peering.
     Deleted,
+    /// The peering left this group, or ended as its member.
+    LeftGroup(&'a str),
+    /// An operator added the peering to this group. A restore does not count.
+    JoinedGroup(&'a str),
 }
 
 impl Event<'_> {
@@ -27,6 +35,8 @@ impl Event<'_> {
             Self::TokenEnded(secret) => Key::of(&[id, &fingerprint(secret.expose())]),
             Self::TermsLifted => Key::of(&[id, "terms"]),
             Self::Deleted => Key::of(&[id, "deleted"]),
+            Self::LeftGroup(group) => Key::of(&[id, group_reference(group).as_str()]),
+            Self::JoinedGroup(group) => Key::of(&[id, &format!("joined {group}")]),
         }
     }
 }
@@ -59,6 +69,14 @@ pub(super) fn end_token(tx: &mut Transaction<'_>, id: &str) {
 /// Returns the index at which `event` last happened to the peering.
 pub(crate) fn index_of(store: &Store, id: &str, event: Event<'_>) -> Option<u64> {
     store.peering_history.get(&event.key(id)).map(|index| **index)
+}
+
+/// Returns the group that a peering had when it ended.
+pub(crate) fn final_group(store: &Store, id: &str) -> Option<Str> {
+    let ended = index_of(store, id, Event::Deleted)?;
+    let prefix = Key::of(&[id]);
+    let mut records = store.peering_history.range(&prefix).filter(|(_, row)| *row.value == ended);
+    records.find_map(|(key, _)| referenced_group(key.parts().last()?).map(Str::from))
 }
 
 fn trim(store: &mut Store) {

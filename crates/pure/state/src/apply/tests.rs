@@ -11,6 +11,7 @@ mod imports;
 mod invariants;
 mod mesh_invariants;
 mod node_ids;
+mod peer_groups;
 mod peering_terms;
 mod peering_tombstones;
 mod prepared_queries;
@@ -102,6 +103,7 @@ fn generate_token(store: &mut Store, name: &str, id: &str, token: &str) -> Reply
         peering: peering(name, id),
         establishment: secret(token),
         expires_at: None,
+        group: None,
     };
     apply(store, command).reply
 }
@@ -207,6 +209,7 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
     let establish = |row: &StoredPeering| Command::PeeringEstablish {
         peering: row.clone(),
         active: secret("a"),
+        group: None,
     };
     assert_eq!(apply(&mut store, establish(&dialer)).reply, Reply::Done);
     let rejected = generate_token(&mut store, "beta", "id-3", "t");
@@ -318,7 +321,7 @@ fn rejects_stream_to_previous_peer_cluster() {
         let mut row = peering("beta", "id-2");
         row.peering.peer_server_addresses = vec!["127.0.0.1:8503".into()];
         row.peering.peer_id = peer_id.into();
-        Command::PeeringEstablish { peering: row, active: secret("s") }
+        Command::PeeringEstablish { peering: row, active: secret("s"), group: None }
     };
     let begin =
         |peer_id: &str| Command::ImportBegin { id: "id-2".into(), peer_id: Some(peer_id.into()) };
@@ -439,7 +442,7 @@ fn interrupted_cleanup_releases_import_budget() {
     let establish = |store: &mut Store| {
         let mut row = peering("beta", "id-1");
         row.peering.peer_server_addresses = vec!["127.0.0.1:8503".into()];
-        apply(store, Command::PeeringEstablish { peering: row, active: secret("s") });
+        apply(store, Command::PeeringEstablish { peering: row, active: secret("s"), group: None });
         match apply(store, Command::ImportBegin { id: "id-1".into(), peer_id: None }).reply {
             Reply::Index(epoch) => epoch,
             other => panic!("{other:?}"),

@@ -14,8 +14,10 @@ use super::{
     transaction::Transaction,
 };
 use crate::{
-    Command, Key, Reader, Reply, Store, TableId, Touched, apply_version::TUNNELS_VERSION,
-    command::GatewayId, keys::kind_prefix,
+    Command, Key, Reader, Reply, Store, TableId, Touched,
+    apply_version::{MIXED_GATEWAYS_VERSION, TUNNELS_VERSION},
+    command::GatewayId,
+    keys::kind_prefix,
 };
 
 pub(super) fn put(
@@ -52,6 +54,9 @@ pub(super) fn derive(store: &mut Store, command: &Command, touched: &[Touched]) 
     let gateways = Reader::index_only(store).mesh_gateways(DEFAULT);
     let holders: Vec<_> = gateways.iter().filter_map(|it| usable_tunnels(store, it)).collect();
     let is_site = gateways.iter().all(|gateway| is_outbound_only(&gateway.service));
+    // Nothing shows that a hub can reach a new gateway, so adding one must not end the tunnels.
+    let keeps_tunnels = store.apply_version >= MIXED_GATEWAYS_VERSION
+        && gateways.iter().any(|gateway| is_outbound_only(&gateway.service));
     let mut tx = Transaction::new(store);
     for key in keys {
         let row = tx.store.peerings.get(&key).cloned();
@@ -61,6 +66,7 @@ pub(super) fn derive(store: &mut Store, command: &Command, touched: &[Touched]) 
             && !gateways.is_empty()
             && row.is_dialer()
             && row.admits_calls()
+            && !(keeps_tunnels && row.dials_tunnel())
         {
             set_role(&mut tx, row, is_site.then_some(TunnelRole::Site));
         }

@@ -13,9 +13,10 @@ use model::{
 
 use super::links::{CHAIN_KINDS, add_referrers};
 use crate::{
-    Key, Store, TableId, Touched,
+    Key, Reader, Store, TableId, Touched,
     apply::catalog::services_on_node,
     keys::{config_key, scope_prefix, service_key},
+    peer_groups,
 };
 
 /// Exported resources of one partition that a batch of commands may have changed. This is an
@@ -44,7 +45,7 @@ pub struct Affected {
     pub removals: bool,
     /// `true` if the server addresses changed.
     pub addresses: bool,
-    /// Lowercase names of the peers whose terms changed, which may affect all of their exports.
+    /// Lowercase names of the peers whose terms or group changed, which may affect any export.
     pub terms: BTreeSet<PeerName>,
 }
 
@@ -97,7 +98,11 @@ impl Affected {
 /// a fast pre-check that does not decode the key.
 fn may_affect_exports(row: &Touched) -> bool {
     match row.table {
-        TableId::Ca | TableId::Config | TableId::PeeringTerms | TableId::Migration => true,
+        TableId::Ca
+        | TableId::Config
+        | TableId::PeeringTerms
+        | TableId::PeerGroups
+        | TableId::Migration => true,
         TableId::Kv => false,
         _ => row.key.has_empty_second_part(),
     }
@@ -153,9 +158,11 @@ impl<'s> Changes<'s> {
             return self.add_entry(part(2), folded(part(1), part(3)));
         }
         match touched.table {
-            TableId::PeeringTerms => {
+            TableId::PeeringTerms | TableId::PeerGroups => {
                 self.affected.export_list = true;
-                self.affected.terms.insert(part(1).into());
+                let reader = Reader::new(self.store);
+                let peers = peer_groups::expand(&reader, self.partition, &part(1).into());
+                self.affected.terms.extend(peers.iter().map(|peer| peer.folded()));
             }
             TableId::Nodes => self.add_node(part(2)),
             TableId::Services => {

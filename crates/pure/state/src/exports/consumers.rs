@@ -1,14 +1,15 @@
-//! Resolves the consumers of an export, including sameness groups, to peers and partitions.
+//! Resolves the consumers of an export, including both kinds of group, to peers and partitions.
 //! A suspended peer consumes nothing, which withdraws its exports, gateway chains and trust.
 
 use std::collections::BTreeMap;
 
 use model::{
-    Str,
+    PeerName, Str,
     config_entry::{Consumer, Entries, ExportedService, GroupMember, SamenessGroup},
+    peering::referenced_group,
 };
 
-use crate::Reader;
+use crate::{Reader, peer_groups};
 
 /// A resolver for the exports of one partition. It reads each sameness group once.
 pub(super) struct ConsumerResolver<'r, 's> {
@@ -33,7 +34,10 @@ impl<'r, 's> ConsumerResolver<'r, 's> {
     pub(super) fn listed_members(&mut self, export: &ExportedService) -> Vec<GroupMember> {
         let mut members = Vec::new();
         for Consumer { peer, partition, sameness_group } in &export.consumers {
-            if sameness_group.is_empty() {
+            if let Some(group) = referenced_group(peer) {
+                let peers = peer_groups::members(self.reader, self.partition, group);
+                members.extend(peers.iter().map(GroupMember::peer));
+            } else if sameness_group.is_empty() {
                 members.push(GroupMember { peer: peer.clone(), partition: partition.clone() });
             } else {
                 members.extend_from_slice(self.group(sameness_group));
@@ -42,10 +46,25 @@ impl<'r, 's> ConsumerResolver<'r, 's> {
         members
     }
 
+    /// Returns the peer names of [`Self::listed_members`], without expanding peer groups.
+    pub(super) fn named_peers(&mut self, export: &ExportedService) -> Vec<PeerName> {
+        let mut peers = Vec::new();
+        for Consumer { peer, sameness_group, .. } in &export.consumers {
+            if sameness_group.is_empty() {
+                peers.push(peer.clone());
+            } else {
+                peers.extend(self.group(sameness_group).iter().map(|it| it.peer.clone()));
+            }
+        }
+        peers
+    }
+
     /// Returns `true` if `peer` is among [`Self::members`], without copying them.
     pub(super) fn has_peer(&mut self, export: &ExportedService, peer: &str) -> bool {
         let is_listed = export.consumers.iter().any(|consumer| {
-            if consumer.sameness_group.is_empty() {
+            if let Some(group) = referenced_group(&consumer.peer) {
+                peer_groups::group_of(self.reader, self.partition, peer).as_deref() == Some(group)
+            } else if consumer.sameness_group.is_empty() {
                 &*consumer.peer == peer
             } else {
                 self.group(&consumer.sameness_group).iter().any(|member| &*member.peer == peer)

@@ -9,7 +9,7 @@ use model::{
     },
     catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::permissions::{required_to_delete, required_to_write},
-    peering::PeeringTerms,
+    peering::{PeeringTerms, required_to_set_group},
     tenancy::DEFAULT,
 };
 
@@ -81,6 +81,7 @@ impl Command {
             | Self::PeeringTermsPut { terms: PeeringTerms { partition, .. }, .. } => {
                 Permission::unnamed(Resource::Peering, Write, &Tenancy::of_partition(partition))
             }
+            Self::PeerGroupPut { partition, .. } => required_to_set_group(partition),
             Self::VirtualAddressesPut { tenancy, .. } => Permission::unnamed(
                 Resource::Mesh,
                 Write,

@@ -21,6 +21,7 @@ use crate::{
     Key, Reader,
     exports::ResolvedExport,
     keys::{config_key, config_prefix, service_export_key},
+    peer_groups,
 };
 
 /// Query for a config entry by kind and name.
@@ -79,8 +80,8 @@ impl StoreQuery for ConfigEntryList {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionList {
     pub tenancy: Tenancy,
-    /// If `true`, sources are returned as written, for display. Otherwise a sameness group is
-    /// replaced by its members.
+    /// If `true`, sources are returned as written, for display. Otherwise a sameness group or a
+    /// peer group is replaced by its members.
     #[serde(default)]
     pub keep_groups: bool,
 }
@@ -107,7 +108,7 @@ impl StoreQuery for IntentionList {
 }
 
 /// Like [`IntentionList`], but returns only the entries whose destination is one of `services` or
-/// `*`. Sameness groups are always replaced by their members.
+/// `*`. Groups are always replaced by their members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionsTo {
     pub services: Vec<Service>,
@@ -170,9 +171,7 @@ impl StoreQuery for ExportedToPeer {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let mut exported = reader.exports(&self.partition).resolved();
-        exported.retain(|service| service.consumers.peers.contains(&self.peer));
-        exported
+        reader.exports(&self.partition).resolved_for(&self.peer)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -313,7 +312,9 @@ fn with_groups_expanded(reader: &Reader<'_>, rows: Vec<Arc<ConfigEntry>>) -> Vec
             partitions.map(|name| GroupMember::partition(&name)).chain(peers).collect()
         };
         let entry = ServiceIntentions::of(&row);
-        let expanded = entry.and_then(|entry| expand_groups(entry, reader, possible_members));
+        let members = |group: &str| peer_groups::members(reader, row.tenancy().partition(), group);
+        let expanded =
+            entry.and_then(|entry| expand_groups(entry, reader, members, possible_members));
         expanded.map_or(row, |entry| Arc::new(ConfigEntry::ServiceIntentions(entry)))
     };
     rows.into_iter().map(expand).collect()

@@ -148,6 +148,9 @@ fn state_only(mut row: StoredPeering) -> StoredPeering {
     if let Some(rejected) = export_quota.and_then(|quota| quota.rejected.as_mut()) {
         rejected.services.clear();
     }
+    if let Some(live) = &mut row.live {
+        live.member_terms = None;
+    }
     // Of the terms, keep only the suspension, which explains why the imports are missing.
     if let Some(terms) = row.live.as_mut().and_then(|live| live.terms.as_mut()) {
         let none = PeeringTerms::new(terms.partition.clone(), terms.name.clone());

@@ -1,18 +1,24 @@
-//! Queries for the terms of peers.
+//! Queries for the terms and the groups of peers.
 
 use std::sync::Arc;
 
 use model::{
     PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    peering::PeeringTerms,
+    peering::{GroupStatus, PeeringTerms, group_reference, referenced_group},
     tenancy::ALL_PARTITIONS,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{Filter, KeyListPolicy, StoreQuery};
-use crate::{Key, Reader, keys::peering_key};
+use crate::{
+    Key, Reader,
+    apply::peering_history,
+    keys::peering_key,
+    peer_groups::{self, group_terms, own_terms},
+};
 
+/// Query for the terms stored under a name, without those of its group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeeringTermsGet {
     pub partition: Str,
@@ -25,7 +31,7 @@ impl StoreQuery for PeeringTermsGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.peering_terms(&self.partition, &self.name)
+        own_terms(reader, &self.partition, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -74,17 +80,62 @@ impl StoreQuery for PeeringTermsList {
     }
 }
 
+/// Query for the group of a peer, or for the group that `name` refers to. The result is `None` only
+/// if access is denied.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PeerGroupGet {
+    pub partition: Str,
+    pub name: PeerName,
+}
+
+impl StoreQuery for PeerGroupGet {
+    type Rows = Option<GroupStatus>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let Self { partition, name } = self;
+        let mut status = GroupStatus::default();
+        if let Some(group) = referenced_group(name) {
+            status.group = Some(group.into());
+            status.members = Some(peer_groups::members(reader, partition, group));
+            status.unused = !peer_groups::is_named(reader, partition, group);
+        } else {
+            status.group = peer_groups::group_of(reader, partition, name);
+            let row = reader.get(&reader.store.peerings, &peering_key(partition, name));
+            let ended = row.filter(|row| !row.peering.state.is_live());
+            status.former_group =
+                ended.and_then(|row| peering_history::final_group(reader.store, &row.peering.id));
+        }
+        let reference = status.group.as_deref().map(group_reference);
+        status.terms = reference.and_then(|name| own_terms(reader, partition, &name));
+        Some(status)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        read_permission(&self.partition)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
 fn read_permission(partition: &str) -> Required {
     Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(partition))
 }
 
 impl Reader<'_> {
-    /// Returns a peer's terms, regardless of ACLs.
+    /// Returns the terms in effect for a peer, including its group's, regardless of ACLs.
     pub fn peering_terms(&self, partition: &str, name: &str) -> Option<Arc<PeeringTerms>> {
-        self.get(&self.store.peering_terms, &peering_key(partition, name)).cloned()
+        let own = own_terms(self, partition, name);
+        let Some(group) = group_terms(self, partition, name) else { return own };
+        let none = PeeringTerms::new(group.partition.clone(), PeerName::of(name).folded());
+        Some(Arc::new(own.as_deref().unwrap_or(&none).with_group(&group)))
     }
 
     pub fn is_suspended(&self, partition: &str, name: &str) -> bool {
-        self.peering_terms(partition, name).is_some_and(|terms| terms.suspended)
+        let both = [own_terms(self, partition, name), group_terms(self, partition, name)];
+        both.iter().flatten().any(|terms| terms.suspended)
     }
 }

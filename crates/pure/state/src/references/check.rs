@@ -13,7 +13,7 @@ use model::{
         ApiGateway, Entries, EntryKind, GroupMember, SamenessGroup, permissions::required_to_read,
     },
     intention::Service,
-    peering::validate_name,
+    peering::{referenced_group, validate_name},
     sanitize_name,
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
@@ -295,7 +295,13 @@ impl<'r, 's> Checker<'r, 's> {
                 }
                 self.service(scope, service)
             }
-            Reference::Peer { scope, is_exact } => self.peer(scope, *is_exact),
+            Reference::Peer { scope, is_exact } => {
+                let name = if *is_exact { scope.peer.clone() } else { scope.peer.folded() };
+                match referenced_group(&name) {
+                    Some(group) => self.peer_group(&scope.partition, group),
+                    None => self.peer(scope, *is_exact),
+                }
+            }
             Reference::Tenancy(tenancy) => self.tenancy(tenancy),
             Reference::Entry { tenancy, kind, name } => self.entry(tenancy, kind, name),
             Reference::Listener { tenancy, gateway, name } => self.listener(tenancy, gateway, name),
@@ -398,6 +404,21 @@ impl<'r, 's> Checker<'r, 's> {
             *problem += "; peering names may contain only lowercase letters, digits and dashes";
         }
         Err(stop)
+    }
+
+    fn peer_group(&mut self, partition: &str, group: &str) -> Result<(), Stop> {
+        let tenancy = Tenancy::of_partition(partition);
+        self.require(&Permission::unnamed(Resource::Peering, Read, &tenancy))?;
+        let prefix = Key::of(&[partition, group]);
+        if self.reader.has_rows(&self.reader.store.peer_group_members, &prefix) {
+            return Ok(());
+        }
+        let problem =
+            format!("the peer group {}{} has no members", quoted(group), in_partition(partition));
+        Err(self.absent(MissingKind::Peer, problem, group, |reader| {
+            let rows = reader.range(&reader.store.peer_groups, &Key::of(&[partition]));
+            rows.into_iter().map(|(_, group)| (**group).clone()).collect()
+        }))
     }
 
     fn service(&mut self, scope: &Scope, service: &QualifiedName) -> Result<(), Stop> {

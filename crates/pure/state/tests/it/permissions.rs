@@ -44,6 +44,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("JoinTokenPut HostJoin HostRemove HostService Removal", Servers),
     ("JoinTokenRevoke", WithRules(r#"acl = "write""#)),
     ("GatewayRegister RouteVerdictPut", Servers),
+    ("PeerGroupPut", WithRules(r#"peering = "write" mesh = "write""#)),
     ("PeeringDelete PeeringTermsPut", WithRules(r#"peering = "write""#)),
     (
         "PartitionPut PartitionDelete AutopilotPut ImportQuotaPut NodeForceLeave",

@@ -380,6 +380,7 @@ fn version_8_samples() -> Vec<Value> {
         }}),
         json!({"PeeringTunnel": {"id": ID, "is_site": true}}),
         json!({"CompareState": {"raises_indexes": false}}),
+        json!({"PeerGroupPut": {"partition": "default", "name": "partner", "group": "shops"}}),
     ]
 }
 

@@ -17,6 +17,9 @@ use crate::{
 const MAX_DIALS: usize = 32;
 /// Maximum time for the TCP connection, and again for the TLS handshake.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout of a handshake from a site to its hub, which may wait for a forward proxy. It is shorter
+/// than that of the gateway, whose reset would hide that the handshake has stalled.
+pub const SITE_TIMEOUT: Duration = Duration::from_millis(8_500);
 
 /// Reduces `addresses` to those that a trace dials.
 pub fn select(addresses: &mut Vec<HostPort>) {

@@ -1,16 +1,21 @@
 //! Evaluates the intentions of a destination for one source, and finds the near misses.
 
+use std::collections::BTreeSet;
+
 use mesh::{DefaultPolicy, Rule, decide, rules, rules_for};
 use model::{
     acl::{Access::Read, Permission, Resource},
     config_entry::{Action, IntentionPermission},
-    intention::{Caller, Service, matches_name},
+    intention::{Caller, DERIVED_DENIAL, Service, matches_name},
 };
 use state::{Reader, query::IntentionsTo};
 use syntax::spelling::closest;
 
 use super::facts::{Access, Verdict};
-use crate::authorization::{self, Effect};
+use crate::{
+    authorization::{self, Effect},
+    groups,
+};
 
 /// Maximum number of near misses, and of L7 permissions, that are listed.
 const MAX_LINES: usize = 8;
@@ -27,6 +32,7 @@ pub(super) fn read(
     let Service { name, tenancy } = destination;
     let required = Permission::named(Resource::Intention, Read, tenancy, name.as_shared());
     if reader.missing_permission(&required).is_some() {
+        access.group = None;
         access.evidence =
             vec![format!("The intentions are unknown: needs intention:read on {name}.")];
     }
@@ -55,7 +61,7 @@ fn evaluate(
             Some(Effect::Allow) => (Verdict::AllowedByDefault, Vec::new()),
             _ => (Verdict::DeniedByDefault, near_misses(reader, source, destination)),
         };
-        return Access { verdict, needs_jwt: false, evidence };
+        return Access { verdict, needs_jwt: false, group: None, evidence };
     };
     let permissions = &rule.source.permissions;
     let verdict = match effect {
@@ -65,6 +71,9 @@ fn evaluate(
         _ => Verdict::NoRequestAllowed,
     };
     let mut evidence = vec![format!("Intention: {rule}")];
+    if &*rule.source.description == DERIVED_DENIAL {
+        evidence.push(format!("{DERIVED_DENIAL}."));
+    }
     let required = rule.jwt.iter().filter(|_| verdict == Verdict::PerRequest);
     evidence
         .extend(required.map(|jwt| format!("The entry requires {}.", mesh::jwt::describe(jwt))));
@@ -82,15 +91,33 @@ fn evaluate(
         evidence.extend(near_misses(reader, source, destination));
     }
     let needs_jwt = verdict == Verdict::PerRequest && authorization::needs_jwt(rule);
-    Access { verdict, needs_jwt, evidence }
+    let group = groups::of_source(reader, &rule.tenancy, &rule.destination, &rule.source);
+    Access { verdict, needs_jwt, group, evidence }
 }
 
 fn near_misses(reader: &Reader<'_>, source: &Caller, destination: &Service) -> Vec<String> {
     let entries = reader.query(&IntentionsTo { services: vec![destination.clone()] });
     let readable = rules(entries.iter().map(|entry| &**entry), destination);
     let granting = readable.iter().filter(|rule| rule.source.action != Some(Action::Deny));
-    let describe = |rule: &Rule| Some(format!("Near miss: {rule} {}.", difference(rule, source)?));
-    granting.filter_map(describe).take(MAX_LINES).collect()
+    let own_group = groups::of_peer(reader, &destination.tenancy.partition, &source.peer);
+    let describe = |rule: &Rule| {
+        let difference = difference(rule, source)?;
+        let Some(group) = groups::of_source(reader, &rule.tenancy, &rule.destination, &rule.source)
+        else {
+            return Some(format!("Near miss: {rule} {difference}."));
+        };
+        let is_member = own_group.as_ref() == Some(&group);
+        let mut written = rule.clone();
+        written.source.peer = group;
+        if rule.source.peer.matches(&source.peer) {
+            return Some(format!("Near miss: {written} {difference}."));
+        }
+        (!is_member)
+            .then(|| format!("Near miss: {written} names a group that the source is not in."))
+    };
+    // A group's intention has one rule for each member.
+    let mut seen = BTreeSet::new();
+    granting.filter_map(describe).filter(|it| seen.insert(it.clone())).take(MAX_LINES).collect()
 }
 
 /// Returns the one respect in which `rule` misses `source`, or `None` if there are several.

@@ -43,7 +43,7 @@ pub struct Facts {
     /// `true` if the discovery chain that the mesh gateways apply rewrites paths.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_rewrite: bool,
-    /// Advice about a missing export. Never sent to a peer.
+    /// Advice about a missing export, or what the peer inherits. Never sent to a peer.
     pub(super) hints: Vec<String>,
     /// The source's recent calls, as the gateways and the destination's proxies saw them.
     #[serde(default)]
@@ -190,6 +190,9 @@ pub(super) struct Access {
     /// `true` if some or all of the allowed requests need a JWT.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) needs_jwt: bool,
+    /// The peer group that the deciding intention names. Never sent to a peer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<PeerName>,
     /// The deciding intention, its permissions and near misses. Never sent to a peer.
     pub(super) evidence: Vec<String>,
 }

@@ -111,7 +111,8 @@ impl View<'_> {
             peer => (peer, "this cluster"),
         };
         if facts.is_exported {
-            return Finding::new(Code::Export, format!("{exporter} exports {name} to {consumer}"));
+            return Finding::new(Code::Export, format!("{exporter} exports {name} to {consumer}"))
+                .details(facts.hints.clone());
         }
         let summary = format!("{name} is not exported by {exporter} to {consumer}");
         let finding = Finding::new(Code::ExportMissing, summary).details(facts.hints.clone());
@@ -199,9 +200,13 @@ impl View<'_> {
             peer => format!("{} of peer {peer}", qualified(&self.subject.source.service)),
         };
         let call = format!("{source} to call {label}");
+        let origin = access.group.as_ref().map(|it| format!(" (from {it})")).unwrap_or_default();
         let (code, summary, advice) = match access.verdict {
             Verdict::Allowed => {
-                return Finding::new(Code::Intention, format!("an intention allows {call}"));
+                return Finding::new(
+                    Code::Intention,
+                    format!("an intention allows {call}{origin}"),
+                );
             }
             Verdict::AllowedByDefault => {
                 return Finding::new(Code::Intention, format!("the default policy allows {call}"));
@@ -243,7 +248,13 @@ impl View<'_> {
                 "The peer gave a verdict that this version does not know.",
             ),
         };
-        let mut finding = Finding::new(code, summary).details(access.evidence.clone());
+        let mut finding = Finding::new(code, summary + &origin).details(access.evidence.clone());
+        finding.details.extend(access.group.iter().map(|group| {
+            format!(
+                "To change it for all members, edit the source with Peer = \"{group}\". An \
+                 intention that names the peer makes an exception."
+            )
+        }));
         // An allow would override L7 permissions, and with them every request that they deny.
         let is_l4 = matches!(access.verdict, Verdict::Denied | Verdict::DeniedByDefault);
         let arguments = name.filter(|_| is_l4).and_then(|name| self.arguments(name));

@@ -14,13 +14,17 @@ use model::{
     config_entry::{Entries, EntryKind, Subset, TerminatingGateway},
     intention::{Caller, Service},
     mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget},
+    peering::is_outbound_only,
 };
 use peering::{is_withheld, used_resolvers};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
-    exports::{export_chain, is_mesh_service, is_outbound_only, terminating_gateways},
-    query::{ConfigEntryList, ExportedServices, KeyListPolicy, LeaderView, Query, ServiceList},
+    exports::{export_chain, is_mesh_service, terminating_gateways},
+    query::{
+        ConfigEntryList, ExportedServices, KeyListPolicy, LeaderView, PeeringGet, Query,
+        ServiceList,
+    },
 };
 use syntax::spelling::closest;
 
@@ -35,6 +39,7 @@ use super::{
 use crate::{
     address::ServerMachines,
     extensions::Filters,
+    groups::{self, ExportConsumers},
     proxies::{ProxyReport, ProxyStatusQuery},
 };
 
@@ -60,9 +65,8 @@ impl Query for DestinationQuery {
     /// Reads the facts, with advice that only this cluster's operators may see.
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Facts {
         let (mut facts, _) = self.read_without_export_hints(reader, leader);
-        if !facts.is_exported {
-            facts.hints = self.export_hints(reader);
-        }
+        facts.hints =
+            if facts.is_exported { self.inherited(reader) } else { self.export_hints(reader) };
         facts
     }
 
@@ -141,7 +145,12 @@ impl DestinationQuery {
         let name = service_name(&self.destination);
         let mut facts = Facts { is_exported: true, ..self.unexported() };
         let gateways = if !peer.is_local() && is_mesh_service(reader, partition, &name) {
-            reader.mesh_gateways(partition)
+            let mut gateways = reader.mesh_gateways(partition);
+            let query = PeeringGet { partition: partition.clone(), name: peer.clone() };
+            if let Some(row) = reader.query_unfiltered(&query) {
+                state::tunnels::retain_carriers(&row, &mut gateways);
+            }
+            gateways
         } else {
             Vec::new()
         };
@@ -153,7 +162,7 @@ impl DestinationQuery {
             return (facts, proxies);
         }
         // No peer dials the address of an outbound-only gateway, so it may be loopback.
-        let servers = servers.filter(|_| !is_outbound_only(reader, partition));
+        let servers = servers.filter(|_| gateways.iter().any(|it| !is_outbound_only(&it.service)));
         let extensions = &Filters::default();
         let diagnose = |proxy| {
             diagnose(Rows {
@@ -367,6 +376,18 @@ impl DestinationQuery {
         })
     }
 
+    /// Describes the origin of the export and of the terms, if the source's peer is in a group.
+    fn inherited(&self, reader: &Reader<'_>) -> Vec<String> {
+        let partition = self.partition();
+        let peer = &self.source.peer;
+        let Some(group) = groups::of_peer(reader, partition, peer) else { return Vec::new() };
+        let name = service_name(&self.destination);
+        let origin = ExportConsumers::read(reader, partition).origin(&name, peer, &group);
+        let mut lines = groups::describe(reader, partition, peer);
+        lines.push(format!("Export: {name} ({origin})"));
+        lines
+    }
+
     fn export_hints(&self, reader: &Reader<'_>) -> Vec<String> {
         let name = service_name(&self.destination).case_folded();
         let peer = &self.source.peer;
@@ -378,7 +399,13 @@ impl DestinationQuery {
             let exported = QualifiedName { namespace: export.namespace, name: export.service };
             let peers = export.consumers.peers;
             if exported.case_folded() == name && !peers.is_empty() {
-                let peers: Vec<PeerName> = peers.into_iter().collect();
+                let consumers = ExportConsumers::read(reader, self.partition());
+                let as_written = |member: PeerName| {
+                    let group = groups::of_peer(reader, self.partition(), &member);
+                    group.filter(|it| consumers.lists(&name, it)).unwrap_or(member)
+                };
+                let peers: BTreeSet<PeerName> = peers.into_iter().map(as_written).collect();
+                let peers = Vec::from_iter(peers);
                 hints.push(format!("It is exported only to: {}.", peers.join(", ")));
             } else if peers.contains(peer) && closest(&name.name, [&*exported.name]).is_some() {
                 hints.push(format!("Near miss: {exported} is exported to {peer}."));

@@ -26,6 +26,7 @@ use super::{disclosure::MAX_REPLY_BYTES, *};
 use crate::report::{Finding, Status};
 
 mod features;
+mod groups;
 mod hidden;
 mod observed;
 

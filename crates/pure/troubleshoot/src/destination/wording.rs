@@ -215,6 +215,11 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<S
             only(Code::DestinationUnchecked, "has a problem that this version does not know")
         }
     };
+    if fault == Fault::ProxyDown && path.kind == PathKind::MeshGateway && !is_agentless {
+        let advice = "Start it as it was set up: with `consul cluster init`, `join` or \
+            `consul connect`. `consul troubleshoot proxies` gives the command.";
+        return (code, summary, Some(advice.to_owned()));
+    }
     (code, summary, advise(fault, &node, is_agentless))
 }
 

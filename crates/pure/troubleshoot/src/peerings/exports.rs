@@ -30,6 +30,7 @@ use crate::{
     address::{ServerMachines, has_loopback, is_loopback},
     authorization::admits_peer,
     destination::{delivery_findings, service_in},
+    groups,
     proxies::{ALIAS_CHECK, ProxyReport, ProxyStatusQuery},
     report::{Code, Finding as Hop, Group, Status},
 };
@@ -254,6 +255,14 @@ impl Survey {
             corrected.retain(|it| !exports.contains_key(it));
             let report = Report::new(ratio(services.len(), total, "export", "service"));
             let ReportContext { store, partition, peer, .. } = *found.context;
+            // A name that is misspelled for the group is corrected for the group.
+            let group = groups::of_peer(reader, partition, peer).filter(|group| {
+                let listed = reader.exports(partition).consumers_by_pattern();
+                self.unregistered
+                    .iter()
+                    .all(|it| listed.get(it).is_some_and(|to| to.contains(group)))
+            });
+            let peer = group.as_deref().unwrap_or(peer);
             let report =
                 with_export_steps(report.with_lines(lines), store, partition, &corrected, peer);
             found.add(Finding::ExportsUnregistered { total, services }, true, report);

@@ -82,7 +82,13 @@ pub(super) fn add_findings(
         return false;
     }
     let mut add = |code: Code, summary: String, status: Status| {
+        let is_hidden = code == Code::TermsHidden;
+        let lacks_gateway = code == Code::TermsNoGateway;
         let hop = Hop::new(code, summary).with_status(status).with_remedy();
+        let hop = terms::with_origin(hop, input.row, |member| {
+            let hides = member.group.hide_instances;
+            if lacks_gateway { hides || member.group.has_limits() } else { is_hidden && hides }
+        });
         found.add_coded(&hop, hop.is_broken());
     };
     let listed = || !reader.exports(partition).to_peer(peer).is_empty();

@@ -115,6 +115,7 @@ impl Fixture {
             last_verified_request: (!self.leader.is_peer_consul).then_some(1),
             trouble: trouble.map(str::to_owned),
             terms: Reader::new(&self.store).peering_terms("default", peer),
+            member_terms: crate::groups::member_terms(&Reader::new(&self.store), "default", peer),
             peer_period: self.leader.peer_period,
             ..LiveStatus::default()
         });

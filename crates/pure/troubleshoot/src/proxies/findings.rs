@@ -14,6 +14,8 @@ use crate::report::{Code, Finding, Status};
 /// Divisor of a leaf certificate's lifetime that gives the remaining time below which its renewal
 /// is overdue. Renewal normally happens while at least a tenth of the lifetime is left.
 const OVERDUE_DIVISOR: i64 = 20;
+const HOST_GATEWAY_ADVICE: &str = "If `consul cluster init` or `join` set it up, repeat that \
+    command on its node, which starts it with the saved token and HTTP proxy.";
 const DATAPLANE_ADVICE: &str = "If this lasts for a minute, see the log of its consul-dataplane, \
     which must reach the servers' gRPC port.";
 
@@ -37,6 +39,7 @@ pub(super) struct Facts<'a> {
     pub(super) passes_checks: bool,
     /// Arguments of `consul connect envoy` and `consul connect proxy`.
     pub(super) start_arguments: String,
+    pub(super) is_mesh_gateway: bool,
     pub(super) is_agentless: bool,
     /// The service that a sidecar represents, or a gateway's own name.
     pub(super) service: &'a str,
@@ -118,9 +121,23 @@ fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
 
 fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let Facts { subject, start_arguments, .. } = facts;
-    let program = if status.is_built_in() { "proxy" } else { "envoy" };
+    // A restarted agent does not know what a gateway ran, and Envoy would carry no tunnel.
+    let is_built_in = status.is_built_in() || (facts.is_mesh_gateway && status.software.is_empty());
+    let program = if is_built_in { "proxy" } else { "envoy" };
     let start = format!("Start it on that node: consul connect {program} {start_arguments}");
-    let options = if status.is_built_in() {
+    let is_built_in_gateway = is_built_in && facts.is_mesh_gateway;
+    let start = if is_built_in_gateway {
+        vec![
+            HOST_GATEWAY_ADVICE.to_owned(),
+            format!("Otherwise: consul connect proxy {start_arguments}"),
+        ]
+    } else {
+        vec![start]
+    };
+    let options = if is_built_in_gateway {
+        "That command needs -token-file with ACLs, and HTTPS_PROXY for an outbound-only gateway \
+         behind a proxy. Envoy can replace it only in a cluster without tunnels."
+    } else if is_built_in {
         "With ACLs, add -token-file: the token needs service:write on its service."
     } else {
         "Add -grpc-addr unless the agent's gRPC port is 8502. With ACLs, add -token-file: the \
@@ -137,7 +154,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
         }
         ConfigState::NeverConnected => {
             new(Code::ProxyNeverConnected, "has never connected to its agent")
-                .detail(start)
+                .details(start)
                 .detail(options)
                 .detail("If it runs already, see its log.")
         }
@@ -150,7 +167,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
         }
         ConfigState::Disconnected => new(Code::ProxyDisconnected, "is disconnected from its agent")
             .detail("It has stopped, or runs without updates.")
-            .detail(start)
+            .details(start)
             .detail(options)
             .detail("If it exits at once, its log gives the cause, such as a rejected token."),
         ConfigState::Denied => new(Code::ProxyTokenRejected, "has a rejected token"),
@@ -241,6 +258,7 @@ mod tests {
             age: Some(Elapsed(90_000)),
             passes_checks: false,
             start_arguments: "-proxy-id p".into(),
+            is_mesh_gateway: false,
             is_agentless: false,
             service: "web",
             token_commands: &Vec::new,
@@ -303,6 +321,21 @@ mod tests {
             let findings = evaluate(&Facts { silence: Some(silence), ..facts(&status) }, NOW);
             assert_eq!(Status::of(&findings), Status::Unknown);
             assert_eq!(findings[0].details[0], "Last reported 1 min 30 s ago: current.");
+        }
+    }
+
+    #[test]
+    fn stopped_gateway_is_started_as_it_was_set_up() {
+        for (state, software, is_envoy) in [
+            (ConfigState::NeverConnected, "", false),
+            (ConfigState::Disconnected, "built-in 1.0", false),
+            (ConfigState::Disconnected, "envoy 1.40.0", true),
+        ] {
+            let status = ProxyStatus { software: software.into(), ..in_state(state) };
+            let facts = Facts { is_mesh_gateway: true, ..facts(&status) };
+            let text = evaluate(&facts, NOW)[0].details.concat();
+            assert_eq!(text.contains("connect envoy"), is_envoy, "{text}");
+            assert_eq!(text.contains("cluster init") && text.contains("HTTPS_PROXY"), !is_envoy);
         }
     }
 

@@ -72,7 +72,7 @@ impl Callers {
             overrider.map_or(Decision::Applies, |overrider| {
                 // Hide the JWT's providers and claims, because the token may not be allowed to read
                 // the overriding entry.
-                let rule = Rule::new(overrider);
+                let rule = Rule::expanded(reader, overrider);
                 let jwt = rule.jwt.as_ref().map(|_| JwtRequirement::default());
                 Decision::OverriddenBy(Box::new(Rule { jwt, ..rule }))
             })
@@ -82,7 +82,7 @@ impl Callers {
             .zip(find_overriding_intentions(&all))
             .filter(|(intention, _)| can_read_intentions(reader, &intention.destination()))
             .map(|(intention, overrider)| CallerRow {
-                rule: Rule::new(intention),
+                rule: Rule::expanded(reader, intention),
                 decision: is_decided.then(|| decision(intention, overrider)),
             })
             .collect();
@@ -109,6 +109,9 @@ pub struct PeerCallers {
     /// `true` if one of the peer's intentions has the source `*/*`. A plain `*` matches only the
     /// peer's default namespace.
     pub covers_all_namespaces: bool,
+    /// The sources in `rules` whose intention is that of the peer's group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inherited: Vec<Str>,
 }
 
 impl PeerCallers {
@@ -130,8 +133,9 @@ impl PeerCallers {
             .zip(find_overriding_intentions(&all))
             .filter(|(_, overrider)| overrider.is_none());
         let mut rules: Vec<(Str, Effect)> = Vec::new();
+        let mut inherited = Vec::new();
         let mut has_wildcard = false;
-        for rule in effective.map(|(intention, _)| Rule::new(intention)) {
+        for rule in effective.map(|(intention, _)| Rule::expanded(reader, intention)) {
             // Show the source `*/*` as plain `*`, unless an earlier intention already has the
             // source `*` in the default namespace.
             let is_wildcard = &*rule.source_namespace == WILDCARD && !has_wildcard;
@@ -141,11 +145,12 @@ impl PeerCallers {
                 rule.source_name().into()
             };
             has_wildcard |= &*name == WILDCARD;
+            inherited.extend(rule.inherited_from.is_some().then(|| name.clone()));
             rules.push((name, if rule.allows_only_with_jwt() { Effect::L7 } else { rule.effect }));
         }
         let covers_all_namespaces =
             all.iter().any(|intention| &*intention.source.namespace == WILDCARD);
-        Some(Self { rules, covers_all_namespaces })
+        Some(Self { rules, covers_all_namespaces, inherited })
     }
 
     /// Returns the effect of the wildcard intention, or `None` if there is none and the default

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use model::{ConfigEntry, PeerName, Scope, ServiceName, Str, Tenancy, config_entry::Consumer};
+use model::{
+    ConfigEntry, PeerName, QualifiedName, Scope, ServiceName, Str, Tenancy, config_entry::Consumer,
+};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
+use troubleshoot::groups::{self, ExportConsumers};
 
 use super::{intentions::service_names, tenancies::Tenancies};
 use crate::{location::PageLocation, url::element_id};
@@ -27,12 +30,15 @@ pub struct ExportChoice {
     /// Service name, or `*` for all current and future services.
     pub name: ServiceName,
     pub namespace: Str,
-    /// `true` if the service is currently exported to the peer.
+    /// `true` if the service is currently exported to the peer's own name.
     pub is_chosen: bool,
     /// The service's other consumers.
     pub others: Vec<Consumer>,
     /// `true` if the service has at least one instance.
     pub exists: bool,
+    /// The peer's group, if the service is exported to that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<PeerName>,
 }
 
 impl ExportChoice {
@@ -59,6 +65,7 @@ impl Exports {
             is_chosen: false,
             others: Vec::new(),
             exists: name.is_wildcard(),
+            group: None,
         };
         for namespace in &tenancies.namespaces {
             let location = location.in_namespace(namespace);
@@ -89,6 +96,14 @@ impl Exports {
                         row.others.push(consumer.clone());
                     }
                 }
+            }
+        }
+        if let Some(group) = groups::of_peer(reader, partition, peer) {
+            let consumers = ExportConsumers::read(reader, partition);
+            for row in choices.values_mut() {
+                let name =
+                    QualifiedName { namespace: row.namespace.clone(), name: row.name.clone() };
+                row.group = consumers.lists(&name, &group).then(|| group.clone());
             }
         }
         Self { peer: peer.clone(), index, meta, choices: choices.into_values().collect() }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    PeerName, Scope, ServiceName, Str, Timestamp,
+    PeerName, QualifiedName, Scope, ServiceName, Str, Timestamp,
     import_quota::QuotaStatus,
     intention::Service,
     peering::{PeeringTerms, TunnelSummary},
@@ -11,7 +11,10 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, exports::ResolvedExport, query};
-use troubleshoot::topology::mesh_endpoints_query;
+use troubleshoot::{
+    groups::{self, ExportConsumers},
+    topology::mesh_endpoints_query,
+};
 
 use super::{PeerCallers, service_row::ServiceRow};
 use crate::{
@@ -42,9 +45,12 @@ pub struct Peer {
     /// The peer's quota for this cluster's exports, if the peer reports it.
     #[serde(default)]
     pub export_quota: Option<Box<QuotaStatus>>,
-    /// `None` if the data comes from a server that knows no terms.
+    /// The peer's own terms, which the page writes back. `None` if the server knows no terms.
     #[serde(default)]
     pub terms: Option<PeeringTerms>,
+    /// The terms of the peer's group, even if empty. Their name is `group:NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Box<PeeringTerms>>,
     /// The end date that the peer has announced.
     #[serde(default)]
     pub peer_ends_at: Option<Timestamp>,
@@ -66,6 +72,9 @@ pub struct ExportRow {
     /// The intentions that apply to calls from the peer's services, or `None` if ACLs may hide some
     /// of them.
     pub callers: Option<PeerCallers>,
+    /// The origin of the export, if the peer is in a group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
 }
 
 impl ExportRow {
@@ -80,6 +89,10 @@ impl ExportRow {
 }
 
 impl Peer {
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.terms.iter().chain(self.group.as_deref()).any(|terms| terms.suspended)
+    }
+
     pub(super) fn read(
         reader: &Reader<'_>,
         live: &LivePeerings,
@@ -91,7 +104,8 @@ impl Peer {
         let stored = reader.query(&query)?;
         let row = live.overlay(&stored);
         let name = row.peering.name.clone();
-        let terms = reader.peering_terms(&partition, &name);
+        let terms = state::peer_groups::own_terms(reader, &partition, &name);
+        let group = groups::member_terms(reader, &partition, &name).map(|it| Box::new(it.group));
         let namespace: Str = ALL_NAMESPACES.into();
         let query = query::ImportedInstances { partition, namespace, peer: name.clone() };
         let imported = match reader.query(&query) {
@@ -108,6 +122,7 @@ impl Peer {
             import_quota: row.live.as_ref().and_then(|live| live.import_quota.clone()),
             export_quota: row.live.as_ref().and_then(|live| live.export_quota.clone()),
             terms: Some(terms.as_deref().cloned().unwrap_or_default()),
+            group,
             peer_ends_at: row.live.as_ref().and_then(|live| live.peer_period.ends_at),
             offered: row.peering.stream_status.offered_services.clone(),
             tunnel: row.live.as_ref().and_then(|live| live.tunnel.clone()),
@@ -122,6 +137,13 @@ fn read_export_rows(
     peer: &PeerName,
 ) -> Vec<ExportRow> {
     let partition = location.tenancy.partition.clone();
+    let group = groups::of_peer(reader, &partition, peer);
+    let consumers = ExportConsumers::read(reader, &partition);
+    let origin = |export: &ResolvedExport| {
+        let name =
+            QualifiedName { namespace: export.namespace.clone(), name: export.service.clone() };
+        group.as_ref().map(|group| consumers.origin(&name, peer, group))
+    };
     let all = reader.query(&query::ExportedServices { partition });
     let is_in_mesh = |service: &ResolvedExport| {
         let scope = Scope::local(&location.tenancy.partition);
@@ -141,6 +163,7 @@ fn read_export_rows(
             namespace: service.namespace.clone(),
             is_in_mesh: is_in_mesh(service),
             callers: callers(service),
+            origin: origin(service),
         })
         .collect()
 }

@@ -22,6 +22,9 @@ pub struct PeerRow {
     pub datacenter: Str,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<Str>,
+    /// The peer's group, as `group:NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<PeerName>,
     /// Time of the last message from the peer.
     pub last_contact: Option<Timestamp>,
     /// The latest confirmation that imported data is current.
@@ -59,6 +62,7 @@ impl PeerRow {
             is_dialer: row.is_dialer(),
             datacenter: peering.remote.datacenter.clone(),
             region: peering.remote.locality.as_ref().map(|it| it.region.clone()),
+            group: live.and_then(|it| it.member_terms.as_ref()).map(|it| it.group.name.clone()),
             last_contact: [status.last_heartbeat, status.last_receive, confirmed_at]
                 .into_iter()
                 .max()

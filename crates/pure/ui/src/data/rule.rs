@@ -11,7 +11,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::Reader;
-use troubleshoot::authorization::Effect;
+use troubleshoot::{authorization::Effect, groups};
 
 use super::permissions::describe_missing;
 use crate::{location::full_name, url::element_id};
@@ -29,6 +29,9 @@ pub struct Rule {
     pub source_partition: Str,
     /// The sameness group whose members are the source; empty for a single cluster.
     pub sameness_group: Str,
+    /// The peer group from which `peer` inherits the intention, as `group:NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_from: Option<PeerName>,
     /// Destination service name, or `*`.
     pub destination: ServiceName,
     /// The destination's namespace.
@@ -62,6 +65,14 @@ impl Rule {
         all.iter().map(with_permission).collect()
     }
 
+    /// Converts an intention of an entry whose groups were replaced by their members.
+    pub(super) fn expanded(reader: &Reader<'_>, intention: &Intention<'_>) -> Self {
+        let entry = intention.entry;
+        let inherited_from =
+            groups::of_source(reader, &entry.tenancy, &entry.name, intention.source);
+        Self { inherited_from, ..Self::new(intention) }
+    }
+
     pub(super) fn new(intention: &Intention<'_>) -> Self {
         let (caller, destination) = (intention.caller(), intention.destination());
         let partition = caller.service.tenancy.partition;
@@ -84,6 +95,7 @@ impl Rule {
             jwt: intention.entry.jwt.clone().filter(|jwt| !jwt.providers.is_empty()),
             description: intention.source.description.clone(),
             missing_permission: None,
+            inherited_from: None,
         }
     }
 

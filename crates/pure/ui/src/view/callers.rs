@@ -80,8 +80,8 @@ fn caller_row(context: &RenderContext<'_>, CallerRow { rule, decision }: &Caller
     let (mark, reason) = match decision {
         None => (UNKNOWN_BADGE, format_intention(rule)),
         Some(Decision::Applies) if rule.effect == Effect::L7 => {
-            let reason = "L7 permissions decide each request";
-            (effect_badge(rule.effect), reason.to_owned())
+            let reason = format!("L7 permissions decide each request{}", origin(rule));
+            (effect_badge(rule.effect), reason)
         }
         Some(Decision::Applies) => (rule_badge(rule), format_intention(rule)),
         Some(Decision::OverriddenBy(other)) => (
@@ -112,5 +112,9 @@ fn format_intention(rule: &Rule) -> String {
         Effect::Deny => "deny",
         Effect::L7 => "L7",
     };
-    format!("{} → {} ({action})", rule.source_name(), rule.destination_name())
+    format!("{} → {} ({action}{})", rule.source_name(), rule.destination_name(), origin(rule))
+}
+
+fn origin(rule: &Rule) -> String {
+    rule.inherited_from.as_ref().map(|group| format!(", from {group}")).unwrap_or_default()
 }

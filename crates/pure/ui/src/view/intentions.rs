@@ -1,7 +1,7 @@
 //! The intention list and the form that creates or edits an intention.
 
 use askama::Template;
-use model::PeerName;
+use model::{PeerName, peering::referenced_group};
 use syntax::shell::{quote_arguments, quoted};
 use troubleshoot::authorization::Effect;
 
@@ -79,7 +79,10 @@ impl<'a> View<'a> {
         let matches_search = |rule: &&Rule| {
             let source = rule.source_name();
             let destination = rule.destination_name();
-            list.matches(&rule.peer, [&*source, &*destination, &*rule.description])
+            let texts = [&*source, &*destination, &*rule.description];
+            let peers = context.data.peers.iter();
+            let mut members = peers.filter(|it| it.group.as_ref() == Some(&rule.peer));
+            list.matches(&rule.peer, texts) || members.any(|it| list.matches(&it.name, texts))
         };
         let mut rules: Vec<&Rule> = data.rules.iter().filter(matches_search).collect();
         let badges = rules.iter().map(|rule| rule_badge(rule));
@@ -112,11 +115,15 @@ impl<'a> View<'a> {
         let permissions = edited.map(|rule| rule.permissions.as_slice()).unwrap_or_default();
         let may_write = context.missing_permission(UiAction::WriteIntentions).is_none();
         let description = edited.map_or("", |rule| &*rule.description);
-        let peer_names = context.data.peers.iter().map(|peer| &*peer.name);
+        let joined = context.data.peers.iter().filter_map(|peer| peer.group.as_deref());
+        let sources = data.rules.iter().map(|rule| &*rule.peer);
+        let groups = joined.chain(sources.filter(|peer| referenced_group(peer).is_some()));
+        let peer_names = context.data.peers.iter().map(|peer| &*peer.name).chain(groups);
         let mut peers: Vec<&str> =
             peer_names.filter(|peer| !PeerName::of(peer).matches(&draft.peer)).collect();
         peers.extend(Some(&*draft.peer).filter(|peer| !peer.is_empty()));
         peers.sort_unstable();
+        peers.dedup();
         Self {
             peers,
             action,
@@ -210,6 +217,12 @@ fn delete_dialog(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
         ),
         warning: match &*rule.peer {
             "" => "Other intentions or the default policy will then apply to these connections.",
+            peer if referenced_group(peer).is_some() => {
+                "This affects every member of the group. Other intentions or the default policy will then apply."
+            }
+            peer if context.data.peer(peer).is_some_and(|it| it.group.is_some()) => {
+                "The intentions of the peer's group still apply, and may allow these connections."
+            }
             _ => {
                 "Unless another intention or default_intention_policy allows them, connections from the peer will be denied."
             }

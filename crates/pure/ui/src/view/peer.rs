@@ -3,11 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::{Template, filters::Safe};
-use model::{
-    PeeringState, Str,
-    import_quota::QuotaStatus,
-    peering::{PeeringTerms, TunnelRole},
-};
+use model::{PeeringState, Str, import_quota::QuotaStatus, peering::TunnelRole};
 use syntax::shell::quoted;
 use troubleshoot::{report::Group, tunnels};
 
@@ -180,15 +176,15 @@ impl<'a> View<'a> {
 
     /// Returns the label and the value of each term that is set, on either side.
     fn terms(&self) -> Vec<(&'static str, String)> {
-        let Peer { terms, peer_ends_at, offered, .. } = self.peer;
-        let mut rows = terms.as_ref().map(PeeringTerms::describe).unwrap_or_default();
+        let Peer { terms, group, peer_ends_at, offered, .. } = self.peer;
+        let mut rows = match (terms, group) {
+            (Some(own), Some(group)) => own.describe_with_group(group),
+            (Some(own), None) => own.describe(),
+            (None, _) => Vec::new(),
+        };
         rows.extend(peer_ends_at.map(|at| ("Ends at the peer", at.to_string())));
         rows.extend((!offered.is_empty()).then(|| ("Offered, not imported", offered.join(", "))));
         rows
-    }
-
-    fn is_suspended(&self) -> bool {
-        self.peer.terms.as_ref().is_some_and(|terms| terms.suspended)
     }
 
     fn tunnel_role(&self) -> Option<&'static str> {
@@ -241,7 +237,13 @@ impl<'a> View<'a> {
     }
 
     fn callers(&self, export: &ExportRow) -> String {
-        AllowedCallers::new(self.context, export).to_string()
+        let allowed = AllowedCallers::new(self.context, export);
+        match (&self.peer.group, &export.callers) {
+            (Some(group), Some(callers)) if export.is_in_mesh && !callers.inherited.is_empty() => {
+                format!("{allowed} ({} decides {})", group.name, callers.inherited.join(", "))
+            }
+            _ => allowed.to_string(),
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The HTML `pattern` equivalent of [`model::peering::validate_name`].
-const NAME_PATTERN: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
+pub(super) const NAME_PATTERN: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
 
 /// The lifetime that the form proposes for a token: seven days.
 const PROPOSED_EXPIRY: &str = "168h";
@@ -87,6 +87,7 @@ fn establish_command(context: &RenderContext<'_>, name: &str) -> Commands {
     Commands::new("consul peering establish -name ")
         .append_bound("PeerName", quoted(name))
         .append(format!("{} -peering-token \"$(cat token)\"", context.partition_flag()))
+        .append_bound("flags", String::new())
 }
 
 /// Builds the confirmation dialog for deleting a peering.

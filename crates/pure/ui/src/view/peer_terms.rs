@@ -1,11 +1,11 @@
-//! The forms that change a peer's terms, and that suspend and resume the peering.
+//! The forms that change a peer's terms and group, and that suspend and resume the peering.
 
 use askama::{Template, filters::HtmlSafe};
-use model::peering::PeeringTerms;
+use model::peering::{PeeringTerms, referenced_group};
 use serde_json::json;
 use syntax::shell::quoted;
 
-use super::{button::Button, form_error::FormError};
+use super::{button::Button, form_error::FormError, peer_dialogs::NAME_PATTERN};
 use crate::{
     command::Commands,
     context::RenderContext,
@@ -18,7 +18,15 @@ use crate::{
 #[template(path = "peer_terms.html")]
 pub(super) struct TermsForm<'a> {
     name: &'a str,
+    /// The peer's own terms. An inherited value in a field would be saved as the peer's own.
     terms: &'a PeeringTerms,
+    group: Option<&'a PeeringTerms>,
+    group_api_path: String,
+    /// The CLI flags that select the group.
+    group_flags: String,
+    join: Button,
+    leave: Button,
+    may_set_group: bool,
     /// `true` for the form that only suspends or resumes.
     is_switch: bool,
     api_path: String,
@@ -45,7 +53,19 @@ impl<'a> TermsForm<'a> {
         };
         let missing_permission = context.missing_permission(UiAction::ManagePeerings);
         let path = format!("{}?cas={}", path(&peer.name), terms.modify_index);
+        let group = peer.group.as_deref();
+        let group_path = format!("/v1/operator/peering-group/{}", url::encode_segment(&peer.name));
+        // A membership changes what is exported.
+        let missing_for_group = missing_permission
+            .clone()
+            .or_else(|| context.missing_permission(UiAction::ExportServices));
         Some(Self {
+            group,
+            group_api_path: context.partition_api_path(&group_path),
+            group_flags: group.map(|it| name_flags(context, &it.name)).unwrap_or_default(),
+            may_set_group: missing_for_group.is_none(),
+            join: Button::submit("Set group", missing_for_group.clone()).main(false),
+            leave: Button::submit("Remove from group", missing_for_group).main(false),
             name: peer.name.as_str(),
             terms,
             is_switch,
@@ -54,6 +74,18 @@ impl<'a> TermsForm<'a> {
             may_write: missing_permission.is_none(),
             submit: Button::submit(label, missing_permission),
         })
+    }
+
+    fn group_name(&self) -> &str {
+        self.group.and_then(|group| referenced_group(&group.name)).unwrap_or_default()
+    }
+
+    fn is_group_suspended(&self) -> bool {
+        self.group.is_some_and(|group| group.suspended)
+    }
+
+    fn inherited(&self) -> Vec<(&'static str, String)> {
+        self.group.map(PeeringTerms::describe).unwrap_or_default()
     }
 
     fn imports(&self) -> String {
@@ -75,8 +107,12 @@ fn path(name: &str) -> String {
     format!("/v1/operator/peering-terms/{}", url::encode_segment(name))
 }
 
+fn name_flags(context: &RenderContext<'_>, name: &str) -> String {
+    format!("-name {}{}", quoted(name), context.partition_flag())
+}
+
 pub(super) fn commands(context: &RenderContext<'_>, name: &str) -> Commands {
-    let flags = format!("-name {}{}", quoted(name), context.partition_flag());
+    let flags = name_flags(context, name);
     Commands::new(format!("consul peering terms read {flags}"))
         .add_curl_get(context, &context.partition_api_path(&path(name)))
         .with_note("To change them, use consul peering terms set, suspend and resume.")

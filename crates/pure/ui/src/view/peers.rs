@@ -58,7 +58,9 @@ impl<'a> View<'a> {
             missing_permission,
         )
         .main(true);
-        let texts = |peer: &'a PeerRow| [&*peer.name, &*peer.id, &*peer.datacenter];
+        let texts = |peer: &'a PeerRow| {
+            [&*peer.name, &*peer.id, &*peer.datacenter, peer.group.as_deref().unwrap_or_default()]
+        };
         let found = context.data.peers.iter().filter(|peer| list.matches("", texts(peer)));
         let mut rows: Vec<Row<'a>> = found.map(|peer| row(context, peer)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();

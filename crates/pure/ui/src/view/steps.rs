@@ -51,7 +51,7 @@ pub(super) fn remaining_steps(
         _ => step("Stream", FAILED_BADGE, "The clusters are not connected", String::new()),
     };
     // A suspension withdraws what is shared, and leaves no step to repeat.
-    let is_suspended = peer.terms.as_ref().is_some_and(|terms| terms.suspended);
+    let is_suspended = peer.is_suspended();
     let shares_nothing = peer.exported.is_empty() && peer.imported.is_empty() && !is_suspended;
     let export = if shares_nothing {
         let mark = if is_token_used { NEXT_STEP_BADGE } else { WAITING_BADGE };

@@ -71,7 +71,7 @@ fn forms_keep_the_other_terms_and_compare_their_index() {
 fn peering_without_calls_is_not_shown_as_active() {
     for (sample, word, cause) in [
         (sample(true, Value::Null), "Suspended", "The peering with ams1 is suspended."),
-        (sample(false, failing_tunnel()), "No tunnel", "wants other credentials (407)."),
+        (sample(false, failing_tunnel()), "No tunnel", "wants other credentials."),
     ] {
         for path in [DETAILS, "fra1/peers"] {
             let html = sample.html(path);
@@ -116,4 +116,63 @@ fn token_form_proposes_seven_days() {
     assert!(
         html.contains("name=\"ExpiresIn\" value=\"168h\"") && html.contains("-expires-in 168h")
     );
+}
+
+/// Returns a cluster in which `ams1` has terms of its own, and is in a group with other terms.
+fn member(is_suspended: bool, is_group_suspended: bool) -> SampleCluster {
+    let mut sample = sample(is_suspended, Value::Null);
+    let terms = json!({
+        "Partition": "default", "Name": "group:shops", "Suspended": is_group_suspended,
+        "MaxConnections": 77,
+    });
+    for command in [
+        json!({"PeeringTermsPut": {"terms": terms}}),
+        json!({"PeerGroupPut": {"partition": "default", "name": "ams1", "group": "shops"}}),
+    ] {
+        sample.apply(serde_json::from_value(command).unwrap());
+    }
+    let services = json!([{"Name": "orders", "Consumers": [{"Peer": "group:shops"}]}]);
+    let sources = json!([{"Name": "till", "Peer": "group:shops", "Action": "allow"}]);
+    for entry in [
+        json!({"Kind": "exported-services", "Name": "default", "Services": services}),
+        json!({"Kind": "service-intentions", "Name": "orders", "Sources": sources}),
+    ] {
+        sample.write_config_entry(&entry);
+    }
+    sample
+}
+
+#[test]
+fn inherited_values_are_shown_but_never_written_back() {
+    let sample = member(false, false);
+    let export = "fra1/peers/ams1/export";
+    for (path, expected) in [
+        (DETAILS, "77 (from group:shops)"),
+        (DETAILS, "200 per second (own)"),
+        (DETAILS, ">from group:shops<"),
+        (TERMS, "DELETE /v1/operator/peering-group/ams1"),
+        (export, "exported through group:shops, even if not selected"),
+        ("fra1/services/orders", "(allow, from group:shops)"),
+        ("fra1/intentions", "<option value=\"group:shops\""),
+        ("fra1/peers?add=generate", "name=\"Group\""),
+        ("fra1/peers?add=establish", "name=\"Group\""),
+    ] {
+        assert!(sample.html(path).contains(expected), "{path} lacks {expected}");
+    }
+    assert_eq!(entry(&sample.html(DETAILS))["MaxConnections"], Value::Null);
+    assert!(!sample.html(TERMS).contains("value=\"77\""));
+    let html = sample.html(export);
+    let mut tags = html.split('<').filter(|tag| tag.starts_with("input"));
+    let (tag, _) = tags.find(|it| it.contains("group:shops")).unwrap().split_once('>').unwrap();
+    assert!(tag.matches("group:shops").count() == 2 && !tag.contains("checked"), "{tag}");
+    assert_every_string_is_escaped(&sample, &[DETAILS, TERMS, export]);
+}
+
+#[test]
+fn member_of_a_suspended_group_cannot_be_resumed_alone() {
+    for is_suspended in [false, true] {
+        let html = member(is_suspended, true).html(DETAILS);
+        assert!(html.contains("resume -name group:shops") && !html.contains("Resume peering"));
+        assert!(html.contains("Resuming restores those"), "{html}");
+    }
 }

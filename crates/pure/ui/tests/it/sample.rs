@@ -313,9 +313,14 @@ impl SampleCluster {
         let secret = Secret::new("secret".to_owned());
         let peering = row;
         self.apply(if addresses.is_empty() {
-            Command::PeeringGenerate { peering, establishment: secret, expires_at: None }
+            Command::PeeringGenerate {
+                peering,
+                establishment: secret,
+                expires_at: None,
+                group: None,
+            }
         } else {
-            Command::PeeringEstablish { peering, active: secret }
+            Command::PeeringEstablish { peering, active: secret, group: None }
         });
         let query = query::PeeringGet { partition: "default".into(), name: name.into() };
         match self.store.query(&query) {

@@ -16,6 +16,7 @@ use super::{
 /// Parts of the requests and commands whose object belongs to a whole partition.
 const PARTITION_WIDE: &[&str] = &[
     "/v1/catalog/nodes",
+    "/v1/operator/peering-group/",
     "/v1/operator/peering-terms/",
     "/v1/peering/establish",
     "/v1/peering/retry/",

@@ -73,6 +73,7 @@ fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     let tunnel = tunnel.filter(|tunnel| tunnel.role != TunnelRole::OneWay);
     let values = [
         ("healthy", Some(u64::from(peering.state == PeeringState::Active))),
+        ("pending", Some(u64::from(peering.state == PeeringState::Pending))),
         ("exported_services", Some(count(status.exported_services.len()))),
         ("imported_services", Some(count(status.imported_services.len()))),
         ("reconnects", live.map(|live| live.reconnects)),
@@ -113,8 +114,13 @@ mod tests {
         let mut row: StoredPeering =
             serde_json::from_value(json!({"peering": {"ID": "1", "Name": "east"}})).unwrap();
         let entry = |name: &str, value| (name.to_owned(), value);
-        let stored =
-            [entry("healthy", 0), entry("exported_services", 0), entry("imported_services", 0)];
+        row.peering.state = PeeringState::Pending;
+        let stored = [
+            entry("healthy", 0),
+            entry("pending", 1),
+            entry("exported_services", 0),
+            entry("imported_services", 0),
+        ];
         assert_eq!(gauge_values(&row), stored);
         row.peering.state = PeeringState::Active;
         row.peering.stream_status.imported_services = vec!["web".into()];
@@ -127,6 +133,7 @@ mod tests {
         });
         let expected = [
             entry("healthy", 1),
+            entry("pending", 0),
             entry("exported_services", 0),
             entry("imported_services", 1),
             entry("reconnects", 2),

@@ -23,6 +23,7 @@ async fn token(server: &Server, partition: &str, peer: &str) -> Secret<String> {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
         expires_in: None,
+        group: None,
     };
     server.cluster().operate(&Caller::Server, request).await.unwrap().token
 }
@@ -34,6 +35,7 @@ async fn establish(server: &Server, partition: &str, peer: &str, token: Secret<S
         peering_token: token,
         meta: Default::default(),
         one_way: false,
+        group: None,
     };
     server.cluster().operate(&Caller::Server, request).await.unwrap();
 }

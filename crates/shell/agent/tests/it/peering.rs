@@ -140,6 +140,7 @@ pub(super) async fn token(server: &Server, peer: &str) -> String {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
         expires_in: None,
+        group: None,
     };
     server.cluster().operate(&Caller::Server, request).await.unwrap().token.expose().clone()
 }
@@ -151,6 +152,7 @@ pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Resul
         peering_token: Secret::new(token.to_owned()),
         meta: Default::default(),
         one_way: false,
+        group: None,
     };
     server.cluster().operate(&Caller::Server, request).await
 }

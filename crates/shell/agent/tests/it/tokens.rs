@@ -30,6 +30,7 @@ async fn failed_token_generation_leaves_no_peering() {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
         expires_in: None,
+        group: None,
     };
     let error = agent
         .server()
@@ -55,6 +56,7 @@ async fn dials_external_addresses_by_hostname() {
         meta: Default::default(),
         server_external_addresses: vec![format!("localhost:{port}")],
         expires_in: None,
+        group: None,
     };
     let generated =
         one.server().unwrap().cluster().operate(&Caller::Server, request).await.unwrap();

@@ -73,6 +73,7 @@ async fn establish_one_way(server: &Server, token: &str) -> Result<(), RpcError>
         peering_token: Secret::new(token.to_owned()),
         meta: Default::default(),
         one_way: true,
+        group: None,
     };
     server.cluster().operate(&Caller::Server, request).await
 }

@@ -1,10 +1,12 @@
 //! `consul peering`: manages cluster peerings. `consul peerings` is an alias.
 
+mod addresses;
 mod delete;
 mod doctor;
 mod establish;
 mod exported_services;
 mod generate_token;
+pub(crate) mod group;
 mod list;
 pub(crate) mod quota;
 mod read;
@@ -14,6 +16,7 @@ pub(crate) mod terms;
 mod token_source;
 mod tunnel;
 
+pub(crate) use addresses::Addresses;
 pub(crate) use delete::Delete;
 pub(crate) use doctor::Doctor;
 pub(crate) use establish::Establish;

@@ -87,7 +87,7 @@ fn group_without_subcommand_lists_subcommands() {
     let (exit, stdout, stderr) = run_consul(&["peering"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     assert!(stderr.starts_with("Usage: consul peering <subcommand> [options] [args]\n"));
-    assert!(stderr.contains("\nSubcommands:\n    delete               "), "{stderr}");
+    assert!(stderr.contains("\nSubcommands:\n    addresses            "), "{stderr}");
     assert!(stderr.contains("\n    exported-services    "), "{stderr}");
     assert!(stderr.ends_with("\n") && !stderr.ends_with("\n\n"), "{stderr:?}");
     let (exit, stdout, stderr) = run_consul(&["operator", "raft", "-h"]);

@@ -91,3 +91,40 @@ fn list_explains_an_active_peering_that_carries_no_calls() {
         assert!(stderr.contains(notice), "{stderr}");
     }
 }
+
+const GROUP_PATH: &str = "/v1/operator/peering-group/east";
+
+#[test]
+fn group_flag_sends_no_write_to_an_agent_without_groups() {
+    let server = MockServer::start(vec![MockResponse::new("GET", GROUP_PATH, 404, "")]);
+    for command in ["generate-token", "establish -peering-token abc", "terms set"] {
+        let outcome = run(&server, &format!("peering {command} -name east -group shops"));
+        assert!(outcome.stderr.contains("0.6 or later"), "{command}: {}", outcome.stderr);
+    }
+    assert!(server.requests().iter().all(|it| it.line.starts_with("GET ")));
+}
+
+#[test]
+fn group_flag_with_a_term_changes_nothing() {
+    let server = MockServer::start(Vec::new());
+    for term in ["-import-all", "-max-rate unset"] {
+        let outcome = run(&server, &format!("peering terms set -name east -group shops {term}"));
+        assert!(outcome.stderr.contains("cannot be combined"), "{}", outcome.stderr);
+    }
+    assert!(server.requests().is_empty());
+}
+
+#[test]
+fn a_suspension_by_the_group_is_shown_and_blocks_a_resume() {
+    let shared = json!({"Name": "group:shops", "Suspended": true, "MaxRate": 1});
+    let server = MockServer::start(vec![
+        MockResponse::get(PATH, json!({"Name": "east", "MaxRate": 5})),
+        MockResponse::get(GROUP_PATH, json!({"Group": "shops", "Terms": shared})),
+        MockResponse::get("/v1/peering/east", json!({})),
+    ]);
+    let stdout = run(&server, "peering terms read -name east").stdout;
+    for value in ["yes (from group:shops)", "5 per second (own)"] {
+        assert!(stdout.contains(value), "{stdout}");
+    }
+    assert!(run(&server, "peering resume -name east").stderr.contains("group:shops is suspended"));
+}

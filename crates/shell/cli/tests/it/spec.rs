@@ -201,14 +201,15 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("peering delete", "CP", "name"),
     // `peering doctor` exists only in Proconsul.
     ("peering doctor", "CP", "name format"),
-    ("peering establish", "CP", "name peering-token meta export allow one-way"),
+    ("peering establish", "CP", "name peering-token meta export allow one-way group"),
     ("peering exported-services", "CP", "name format"),
     // `-export`, `-allow`, `-dry-run`, `-expires-in` and `-namespace` exist only in Proconsul.
     (
         "peering generate-token",
         "CM",
-        "name meta server-external-addresses format export allow dry-run expires-in",
+        "name meta server-external-addresses format export allow dry-run expires-in group",
     ),
+    ("peering addresses", "CP", "format require"),
     ("peering list", "CP", "format"),
     ("cluster hosts", "CP", "format"),
     ("cluster remove", "CP", "dry-run format force strict keep-connections wait"),
@@ -231,7 +232,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "peering terms set",
         "CP",
-        "name ends import import-all import-none hide-instances max-rate max-connections",
+        "name group ends import import-all import-none hide-instances max-rate max-connections",
     ),
     ("reload", "C", ""),
     ("rtt", "C", "wan"),

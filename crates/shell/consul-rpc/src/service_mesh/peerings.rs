@@ -37,6 +37,7 @@ pub(super) async fn token(call: Call) -> Result<GrpcReply, Status> {
         meta: request.string_map(5).map_err(malformed)?,
         server_external_addresses: request.texts(6).map(str::to_owned).collect(),
         expires_in: None,
+        group: None,
     };
     let token = call.operate(operation).await?.token;
     Ok(GrpcReply::unary(None, MessageWriter::default().text(1, token.expose()).finish()))
@@ -50,6 +51,7 @@ pub(super) async fn establish(call: Call) -> Result<GrpcReply, Status> {
         peering_token: Secret::new(request.text(2).to_owned()),
         meta: request.string_map(4).map_err(malformed)?,
         one_way: false,
+        group: None,
     };
     match call.cluster().operate(&call.caller, operation).await {
         // Set the status code explicitly, because the text for a rejected secret would not make the

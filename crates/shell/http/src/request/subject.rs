@@ -56,6 +56,7 @@ const SUBJECTS: &[(&str, Subject)] = &[
     ("/v1/internal/ui/gateway-", Subject::SERVICES),
     ("/v1/internal/ui/node", NODES_AND_SERVICES),
     ("/v1/internal/ui/service", Subject::SERVICES),
+    ("/v1/operator/peering-group/", Guarded(&[Peering])),
     ("/v1/operator/peering-terms", Guarded(&[Peering])),
     ("/v1/operator/usage", Guarded(&[Operator])),
     ("/v1/peering", Guarded(&[Peering])),

@@ -17,6 +17,7 @@ use state::query;
 use syntax::decoder::Fields;
 
 use self::access::AccessFields;
+use super::peering_group;
 use crate::{
     call::{Call, peer_meta::with_full_peering_headers, read::ReadResult},
     endpoint::UNKNOWN_ENDPOINT,
@@ -42,6 +43,7 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
             .map(ToString::to_string)
             .collect(),
         expires_in: fields.duration("ExpiresIn").map(|it| it.to_std().unwrap_or_default()),
+        group: peering_group::read_field(fields),
     };
     let (mut request, extra) = call
         .decode_body(DECODE_FAILED, |fields| (read_request(fields), AccessFields::read(fields)))?;
@@ -61,6 +63,9 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         let remedy = "omit it (in the UI, empty \"Token expires in\") for a token without expiry";
         Box::pin(upgrade::require(&call, &request.partition, "ExpiresIn", remedy)).await?;
     }
+    let group = request.group.as_ref();
+    let check = peering_group::before_peering(&call, &request.partition, &request.peer_name, group);
+    let membership = Box::pin(check).await?;
     let reuse = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
     let origin = loopback_origin(&call).filter(|_| request.server_external_addresses.is_empty());
     let (token, mut warnings, report, expires_at) =
@@ -84,6 +89,7 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         warning.push_str(&origin);
     }
     warnings.extend(reuse);
+    warnings.extend(membership);
     let peering_token = token.map(|token| token.expose().clone());
     let reply = call.json(&PeeringTokenResponse { peering_token, expires_at, report })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
@@ -120,6 +126,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         peering_token: Secret::new(fields.text("PeeringToken").to_string()),
         meta: fields.string_map("Meta"),
         one_way: fields.flag("OneWay").unwrap_or_default(),
+        group: peering_group::read_field(fields),
     };
     let (mut request, extra) = call.decode_body(DECODE_FAILED, |fields| {
         (read_request(fields), AccessFields::read_names(fields))
@@ -139,7 +146,12 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         let remedy = "omit it and export nothing to the peer";
         Box::pin(upgrade::require(&call, &request.partition, "OneWay", remedy)).await?;
     }
-    let warnings = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
+    let group = request.group.as_ref();
+    let check = peering_group::before_peering(&call, &request.partition, &request.peer_name, group);
+    let membership = Box::pin(check).await?;
+    let mut warnings =
+        name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
+    warnings.extend(membership);
     let report = Box::pin(extra.establish(&call, request)).await?;
     let reply =
         call.json(&PeeringTokenResponse { peering_token: None, report, expires_at: None })?;

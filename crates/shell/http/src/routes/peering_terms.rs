@@ -3,12 +3,13 @@
 use http::{Method, StatusCode};
 use model::{
     PeerName, Peering, Scope, ServiceKind,
-    peering::PeeringTerms,
+    peering::{PeeringTerms, referenced_group},
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
 use server::RpcError;
 use state::{ApplyError, Command, query};
 
+use super::peering_group;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// Maximum number of other peerings that a warning names, because it travels in a header.
@@ -119,12 +120,17 @@ async fn write(call: &Call, terms: &PeeringTerms, cas: Option<u64>) -> Result<bo
 
 /// Builds the response to a committed write, which a failure of these reads must not fail.
 async fn success(call: &Call, terms: &PeeringTerms) -> Result<Reply, HttpError> {
-    let reply = call.json(&true)?;
+    let group = peering_group::status(call, &terms.partition, &terms.name).await;
+    let is_group = referenced_group(&terms.name).is_some();
+    let shared = group.terms.as_deref().filter(|_| !is_group);
+    let inherited = shared.and_then(|shared| inheritance_warning(terms, shared));
+    let reply = inherited.iter().fold(call.json(&true)?, |reply, text| reply.with_warning(text));
     if terms.is_empty() {
         return Ok(reply);
     }
     let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
     let warning = match call.read_non_blocking(&query).await {
+        _ if is_group => group.warning(),
         Ok(read) => {
             let rows = read.into_parts().0;
             let live = rows.iter().map(|row| &row.peering).filter(|it| it.state.is_live());
@@ -134,6 +140,14 @@ async fn success(call: &Call, terms: &PeeringTerms) -> Result<Reply, HttpError> 
     };
     let gateway = gateway_warning(call, terms).await;
     Ok(warning.iter().chain(&gateway).fold(reply, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Names the terms that a peer has from its group, because removing its own does not lift them.
+fn inheritance_warning(own: &PeeringTerms, group: &PeeringTerms) -> Option<String> {
+    let written = own.describe();
+    let inherited = own.with_group(group).describe().into_iter().filter(|it| !written.contains(it));
+    let labels = inherited.map(|(label, _)| label).collect::<Vec<_>>().join(", ");
+    (!labels.is_empty()).then(|| format!("these terms of {} apply too: {labels}", group.name))
 }
 
 /// Names the terms of `merged` that `written` lacks. Their values may not fit in a header.

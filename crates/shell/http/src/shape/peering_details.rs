@@ -31,6 +31,11 @@ pub(crate) struct PeeringDetails<'a> {
     /// The suspension or end date that the peer has announced.
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_terms: Option<Period>,
+    /// This cluster's addresses that the peer has acknowledged. Present only if the peer dials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    confirmed_addresses: Option<&'a [model::Str]>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    follows_addresses: bool,
 }
 
 /// Freshness of the data imported from a peer.
@@ -52,6 +57,10 @@ impl<'a> PeeringDetails<'a> {
         let freshness = live.and_then(|live| live.freshness);
         Self {
             peering: &stored.peering,
+            confirmed_addresses: live
+                .filter(|_| !stored.is_dialer())
+                .map(|live| &live.confirmed_addresses[..]),
+            follows_addresses: live.is_some_and(|live| live.follows_addresses),
             trouble: live.and_then(|live| live.trouble.as_deref()),
             synced: live.is_some_and(|live| live.synced),
             freshness: freshness.map(|freshness| Freshness {

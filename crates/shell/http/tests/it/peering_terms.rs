@@ -42,3 +42,30 @@ async fn hiding_instances_warns_until_there_is_a_gateway() {
     assert_eq!(cluster.put("/v1/catalog/register", gateway).await.status, 200);
     assert!(!write(&cluster, "PUT", hide).await.contains("gateway"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_has_the_intentions_of_its_group_whatever_happens_to_its_terms() {
+    let cluster = Cluster::with_config("").await;
+    let membership = "/v1/operator/peering-group/west";
+    let denial = r#"{"Kind": "service-intentions", "Name": "db",
+        "Sources": [{"Name": "web", "Peer": "group:shops", "Action": "deny"}]}"#;
+    let written = cluster.put("/v1/config", denial).await;
+    assert!(written.headers["x-consul-warning"].contains("has no members"));
+    let conflict = r#"{"PeerName": "west", "Group": "shops", "Export": ["db"], "Allow": ["web"]}"#;
+    let rejected = cluster.call("POST", "/v1/peering/token", conflict).await;
+    assert!(rejected.body.contains("would override the denial"), "{}", rejected.body);
+    assert_eq!(cluster.put(membership, r#"{"Group": "shops"}"#).await.status, 400);
+
+    let request = r#"{"PeerName": "west", "Group": "shops"}"#;
+    assert_eq!(cluster.call("POST", "/v1/peering/token", request).await.status, 200);
+    for method in ["PUT", "DELETE"] {
+        assert_eq!(cluster.call(method, PATH, "{}").await.status, 200);
+    }
+    assert_eq!(cluster.put(membership, "{}").await.status, 400);
+    let matching = "/v1/connect/intentions/match?by=destination&name=db";
+    assert_eq!(cluster.get(matching).await.json()["db"][0]["SourcePeer"], "west");
+
+    let moved = cluster.put(membership, r#"{"Group": "shosp"}"#).await;
+    assert!(moved.headers["x-consul-warning"].contains("check its spelling"));
+    assert!(cluster.get(matching).await.json()["db"][0].is_null());
+}

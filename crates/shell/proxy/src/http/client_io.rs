@@ -14,6 +14,7 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
+use super::backlog::Sweeper;
 use crate::{buffer::Buffer, socket::ResetOnDrop, stream::Stream};
 
 /// Silence after which a closing connection stops waiting for its client. Equal to Envoy's default.
@@ -28,6 +29,7 @@ const MAX_LINGER_TIME: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct ClientIo {
     stream: Stream,
+    sweeper: Sweeper,
     masker: Masker,
     /// Masked bytes that hyper has yet to read.
     masked: Bytes,
@@ -36,8 +38,8 @@ pub(super) struct ClientIo {
 }
 
 impl ClientIo {
-    pub(super) fn new(stream: Stream) -> Self {
-        Self { stream, masker: Masker::default(), masked: Bytes::new(), linger: None }
+    pub(super) fn new(stream: Stream, sweeper: Sweeper) -> Self {
+        Self { stream, sweeper, masker: Masker::default(), masked: Bytes::new(), linger: None }
     }
 
     /// Returns the stream after an upgrade, and the original of the bytes that were read ahead.
@@ -74,6 +76,7 @@ impl AsyncRead for ClientIo {
         if self.masked.is_empty() {
             let before = buffer.filled().len();
             ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+            self.sweeper.record_read(&buffer.filled()[before..]);
             let Some(masked) = self.masker.mask(&buffer.filled()[before..]) else {
                 return Poll::Ready(Ok(()));
             };

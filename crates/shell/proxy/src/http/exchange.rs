@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
+    backlog::{Backlogs, ReceivedBody},
     call::Call,
     client::Client,
     deadline::Deadline,
@@ -48,6 +49,7 @@ pub(super) struct Session {
     pub(super) chain: ChainHandle,
     pub(super) connections: ConnectionContext,
     pub(super) activity: Activity,
+    pub(super) backlogs: Arc<Backlogs>,
     /// Signals that the connection should close once its requests have finished.
     pub(super) closing: Notify,
     has_served_http1: AtomicBool,
@@ -70,6 +72,7 @@ impl Session {
             chain,
             connections,
             activity: Activity::default(),
+            backlogs: Arc::default(),
             closing: Notify::new(),
             has_served_http1: AtomicBool::new(false),
             is_closing: AtomicBool::new(false),
@@ -228,7 +231,8 @@ impl Session {
         let mut deadline = Deadline::new(route);
         let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
         let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
-        let body = BodySource::new(body, capacity, progress);
+        let backlogs = (head.version == Version::HTTP_2).then_some(&*self.backlogs);
+        let body = BodySource::new(ReceivedBody::new(body, backlogs), capacity, progress);
         body.count_into(call.record.received(), call.usage.as_ref());
         let delivery = Delivery {
             head,

@@ -12,7 +12,7 @@ use http_body_util::Either;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use mesh::request::unmask;
 
-use super::{call::Call, reply::LocalReply, request_body::BodyError, response_body::ResponseBody};
+use super::{backlog::BodyError, call::Call, reply::LocalReply, response_body::ResponseBody};
 use crate::{
     access_log::{AccessLog, Record},
     flows::Usage,

@@ -1,6 +1,6 @@
 //! An HTTP/2 connection to an endpoint, which the requests of all clients share.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
@@ -8,15 +8,17 @@ use mesh::request::MAX_HEAD_BYTES;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    executor::Executor, request_body::RequestBody, server_io::ServerIo, settings::ServerProtocol,
+    backlog::{Backlogs, STREAM_WINDOW, Sweeper, WINDOW_MARGIN},
+    executor::Executor,
+    request_body::RequestBody,
+    server_io::ServerIo,
+    settings::ServerProtocol,
 };
 use crate::{
     dialer::Upstream,
     stats::{Gauge, GaugeGuard},
 };
 
-/// Maximum size of the unforwarded part of one HTTP/2 body, in bytes.
-pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 /// Maximum number of concurrent requests on a connection, unless its server allows fewer.
 pub(super) const MAX_STREAMS: u32 = 100;
 /// Maximum number of cancelled streams whose late frames are ignored, instead of being errors.
@@ -32,6 +34,7 @@ const SETTINGS_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(super) struct Multiplexed {
     pub(super) sender: http2::SendRequest<RequestBody>,
+    pub(super) backlogs: Arc<Backlogs>,
     protocol: watch::Receiver<ServerProtocol>,
     streams: Gauge,
 }
@@ -43,13 +46,16 @@ impl Multiplexed {
         upstream: Upstream,
         executor: Executor,
     ) -> Result<Self, ServerProtocol> {
-        let (io, mut protocol) = ServerIo::new(upstream.stream);
+        let (mut io, mut protocol) = ServerIo::new(upstream.stream);
         // Size the connection's window for all streams together, so that a client that stops
         // reading delays no other client.
+        let window = MAX_STREAMS * STREAM_WINDOW;
+        let backlogs = Arc::<Backlogs>::default();
+        io.sweeper = Some(Sweeper::new(&backlogs, window));
         let handshake = http2::Builder::new(executor.clone())
             .max_header_list_size(MAX_HEAD_BYTES as u32)
             .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW)
+            .initial_connection_window_size(window + WINDOW_MARGIN)
             .max_concurrent_reset_streams(MAX_CANCELLED_STREAMS)
             .max_local_error_reset_streams(MAX_STREAM_ERRORS)
             .handshake(TokioIo::new(io));
@@ -63,7 +69,7 @@ impl Multiplexed {
             .map_or(ServerProtocol::Unknown, |it| *it);
         match known {
             ServerProtocol::Http2 { .. } => {
-                Ok(Self { sender, protocol, streams: Gauge::default() })
+                Ok(Self { sender, backlogs, protocol, streams: Gauge::default() })
             }
             other => Err(other),
         }

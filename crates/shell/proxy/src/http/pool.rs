@@ -30,6 +30,7 @@ use tokio::{
 };
 
 use super::{
+    backlog::Backlogs,
     executor::Executor,
     multiplexed::{MAX_STREAMS, Multiplexed},
     request_body::RequestBody,
@@ -375,6 +376,11 @@ async fn connect(dialer: &Dialer, target: &Target) -> Result<Upstream, DialError
 impl Lease {
     pub(super) const fn is_http2(&self) -> bool {
         matches!(self.sender, Sender::Http2 { .. })
+    }
+
+    pub(super) fn backlogs(&self) -> Option<&Backlogs> {
+        let Sender::Http2 { shared, .. } = &self.sender else { return None };
+        Some(&*shared.get()?.as_ref().ok()?.as_ref()?.backlogs)
     }
 
     /// Returns `true` for a new HTTP/1 connection to an application that is declared as HTTP/2.

@@ -8,14 +8,15 @@ use std::{
 
 use bytes::Bytes;
 use http::HeaderMap;
-use hyper::body::{Body, Frame, Incoming};
+use hyper::body::{Body, Frame};
 use mesh::request::FORWARDED_CLIENT_CERT;
 use parking_lot::Mutex;
 
-use super::deadline::Progress;
+use super::{
+    backlog::{BodyError, ReceivedBody},
+    deadline::Progress,
+};
 use crate::{flows::Usage, stats::Counter};
-
-pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum size of a request body that a route's retry policy can send again, in bytes. Equal to
 /// Envoy's buffer limit.
@@ -32,7 +33,7 @@ pub(super) struct BodySource(Option<Arc<Mutex<Recording>>>);
 
 #[derive(Debug)]
 struct Recording {
-    incoming: Incoming,
+    incoming: ReceivedBody,
     chunks: Vec<Bytes>,
     trailers: Option<HeaderMap>,
     /// Bytes that may still be recorded. `None` once the body cannot be sent again.
@@ -58,7 +59,7 @@ pub(super) struct RequestBody {
 impl BodySource {
     /// Records up to `capacity` bytes of `incoming`.
     pub(super) fn new(
-        incoming: Incoming,
+        incoming: ReceivedBody,
         capacity: usize,
         progress: Option<Arc<Progress>>,
     ) -> Self {
@@ -147,7 +148,7 @@ impl Drop for BodySource {
 
 impl Recording {
     /// Reads from the client, after the current attempt has sent all recorded chunks.
-    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, hyper::Error>>> {
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         if self.has_ended {
             return Poll::Ready(None);
         }

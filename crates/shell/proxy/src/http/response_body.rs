@@ -13,10 +13,10 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use model::mesh::traffic::{LastError, Reason};
 
 use super::{
+    backlog::{BodyError, ReceivedBody},
     call::{RespondedCall, status_failure},
     deadline::Deadline,
     pool::Lease,
-    request_body::BodyError,
 };
 use crate::{flows::failure, stats::Counter};
 
@@ -58,7 +58,7 @@ impl Drop for InProgress {
 /// HTTP/2 stream.
 #[derive(Debug)]
 pub(super) struct ForwardedBody {
-    incoming: Incoming,
+    incoming: ReceivedBody,
     lease: Option<Lease>,
     deadline: Option<Deadline>,
     call: Option<RespondedCall>,
@@ -73,6 +73,7 @@ impl ForwardedBody {
         request: InProgress,
         call: Option<RespondedCall>,
     ) -> Self {
+        let incoming = ReceivedBody::new(incoming, lease.backlogs());
         let mut body = Self { incoming, lease: Some(lease), deadline, call, _request: request };
         body.record_progress(false);
         body

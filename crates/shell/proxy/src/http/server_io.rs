@@ -12,7 +12,10 @@ use tokio::{
     sync::watch,
 };
 
-use super::settings::{ServerProtocol, SettingsReader};
+use super::{
+    backlog::Sweeper,
+    settings::{ServerProtocol, SettingsReader},
+};
 use crate::stream::Stream;
 
 /// Unmasks request targets, reports the server's protocol, and stays readable after a failed write.
@@ -22,6 +25,8 @@ use crate::stream::Stream;
 #[derive(Debug)]
 pub(super) struct ServerIo<S = Stream> {
     pub(super) stream: S,
+    /// Set for HTTP/2.
+    pub(super) sweeper: Option<Sweeper>,
     unmasker: Unmasker,
     settings: SettingsReader,
     protocol: watch::Sender<ServerProtocol>,
@@ -32,10 +37,8 @@ impl<S: Unpin> ServerIo<S> {
     pub(super) fn new(stream: S) -> (Self, watch::Receiver<ServerProtocol>) {
         let (protocol, receiver) = watch::channel(ServerProtocol::Unknown);
         let settings = SettingsReader::default();
-        (
-            Self { stream, unmasker: Unmasker::default(), settings, protocol, write_error: None },
-            receiver,
-        )
+        let unmasker = Unmasker::default();
+        (Self { stream, sweeper: None, unmasker, settings, protocol, write_error: None }, receiver)
     }
 
     fn write_or<T>(
@@ -69,6 +72,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for ServerIo<S> {
         // once. A body that the reset cut short would otherwise look complete.
         if bytes.is_empty() && self.write_error == Some(ErrorKind::ConnectionReset) {
             return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+        }
+        if let Some(sweeper) = &mut self.sweeper {
+            sweeper.record_read(bytes);
         }
         let protocol = self.settings.read(bytes);
         self.protocol.send_if_modified(|known| std::mem::replace(known, protocol) != protocol);

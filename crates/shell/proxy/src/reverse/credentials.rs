@@ -14,6 +14,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::failure::Failure;
 use crate::tls::{Leaves, NO_LEAF};
 
+/// The application protocol (ALPN) of a forward tunnel. Other tunnels negotiate none.
+pub(super) const FORWARD_PROTOCOL: &[u8] = b"consul-forward-tunnel";
+
 /// The inputs of a handshake. Its configuration is not cached, because a hub may have thousands.
 #[derive(Debug)]
 pub(crate) struct Credentials {
@@ -37,13 +40,14 @@ impl Credentials {
 
     pub(super) fn acceptor(&self) -> Result<TlsAcceptor, Failure> {
         let ids = slice::from_ref(&self.peer.spiffe_id);
-        let config = self.own_leaf()?.server_config_for(self.roots()?, ids, &self.options);
+        let config = self.own_leaf()?.server_config_for(self.roots()?, ids, &self.options(true));
         config.map(TlsAcceptor::from).map_err(Failure::not_ready)
     }
 
-    pub(super) fn connector(&self) -> Result<TlsConnector, Failure> {
+    pub(super) fn connector(&self, is_forward: bool) -> Result<TlsConnector, Failure> {
         let ids = slice::from_ref(&self.peer.spiffe_id);
-        let config = self.own_leaf()?.client_config_with(self.roots()?, ids, &self.options);
+        let config =
+            self.own_leaf()?.client_config_with(self.roots()?, ids, &self.options(is_forward));
         config.map(TlsConnector::from).map_err(Failure::not_ready)
     }
 
@@ -63,6 +67,11 @@ impl Credentials {
     pub(super) fn issuers(&self) -> Vec<PeerName> {
         let roots = self.roots.iter().map(|roots| roots.peer_name.clone());
         roots.chain([self.peer.name.clone()]).collect()
+    }
+
+    fn options(&self, may_be_forward: bool) -> TlsOptions {
+        let alpn: &[&[u8]] = if may_be_forward { &[FORWARD_PROTOCOL] } else { &[] };
+        TlsOptions { alpn, ..self.options.clone() }
     }
 
     fn own_leaf(&self) -> Result<&ServiceIdentity, Failure> {

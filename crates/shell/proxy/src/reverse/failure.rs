@@ -3,6 +3,7 @@
 use std::{fmt::Display, io};
 
 use connector::forward::ProxyError;
+use connector::gateway_report::STALLED_FIX;
 use model::{
     Str,
     tunnel::{TunnelError, TunnelFailure},
@@ -28,7 +29,8 @@ impl Failure {
     pub(super) fn of_proxy(address: &str, error: &ProxyError) -> Self {
         let cause = match error {
             ProxyError::Unauthorized { .. } => TunnelFailure::ProxyUnauthorized,
-            ProxyError::Refused { status: 502..=504 } => TunnelFailure::HubUnreachable,
+            // tinyproxy sends 500 if it cannot connect.
+            ProxyError::Refused { status: 500 | 502..=504 } => TunnelFailure::HubUnreachable,
             ProxyError::Refused { .. } => TunnelFailure::ProxyRefused,
             _ => TunnelFailure::ProxyUnreachable,
         };
@@ -38,6 +40,10 @@ impl Failure {
     pub(super) fn hub_unreachable(problem: impl Display) -> Self {
         let fix = "check the hub's gateway and this host's firewall, or set HTTPS_PROXY";
         Self::new(TunnelFailure::HubUnreachable, problem, fix)
+    }
+
+    pub(super) fn stalled() -> Self {
+        Self::new(TunnelFailure::HubUnreachable, "the TLS handshake timed out", STALLED_FIX)
     }
 
     pub(super) fn identity_rejected(problem: impl Display) -> Self {

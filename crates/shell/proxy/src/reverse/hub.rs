@@ -1,4 +1,6 @@
 //! The hub's end of a tunnel, which accepts the connection and then opens the streams.
+//!
+//! In a forward tunnel, the two ends exchange [`run_client`] and [`run_server`].
 
 use std::{
     future::{pending, poll_fn},
@@ -19,13 +21,15 @@ use tokio::{io::AsyncWriteExt, time::Instant};
 use super::{
     failure::{Failure, tls_error},
     peering::{Entry, Peering, Phase, Role, State},
+    site::{OnStream, run_server},
     tunnel::{Connection, FULL, MAX_STREAMS, NOT_READY, Notice, REJECTED, Tunnel, configure},
 };
 use crate::{
     connection::poll_when_woken,
     read_ahead::ReadAhead,
+    shared_link::{LinkIo, SharedLink},
     socket::Socket,
-    stats::GaugeGuard,
+    stats::{GaugeGuard, ListenerStats},
     tunnel_stream::{Chunk, Receiving, TunnelStream},
 };
 
@@ -34,11 +38,14 @@ const RESPONSE_DELAY: Duration = Duration::from_secs(1);
 
 impl Peering {
     /// Completes the handshake of a site whose ClientHello was `hello`, and starts its tunnel.
+    /// `port` is the listener that it has dialed, and `on_stream` serves a forward tunnel's calls.
     pub(crate) async fn accept(
         self: &Arc<Self>,
         socket: Socket,
         hello: &[u8],
         from: SocketAddr,
+        port: Arc<ListenerStats>,
+        on_stream: OnStream,
     ) -> io::Result<()> {
         let address = Str::from(from.to_string());
         // Any client can get this far, and must not taint the status of a peering that works.
@@ -64,57 +71,97 @@ impl Peering {
             }
         })?;
         let (tunnel, entry, mut connection) = Tunnel::new(self, tls.into(), address, credentials);
-        if let Err(failure) = self.admit(tunnel.id, entry) {
+        let admitted = if tunnel.is_forward && !self.serves_exports_on(&port) {
+            Err(Failure::not_ready("the port takes no forward tunnels"))
+        } else {
+            self.admit(tunnel.id, entry)
+        };
+        if let Err(failure) = admitted {
             let reply = match failure.cause {
                 TunnelFailure::TooManyTunnels => FULL,
                 TunnelFailure::NotReady => NOT_READY,
                 _ => REJECTED,
             };
-            self.update(|state| state.record(&tunnel.address, failure));
+            if !tunnel.is_forward {
+                self.update(|state| state.record(&tunnel.address, failure));
+            }
             connection.write_all(reply).await?;
             return connection.flush().await;
         }
-        let running = async move { tunnel.run(Box::pin(serve(&tunnel, connection))).await };
-        self.connections.tasks.spawn(running);
+        let tasks = &self.connections.tasks;
+        if tunnel.is_forward {
+            tasks.spawn(async move {
+                let serving = Box::pin(run_server(&tunnel, connection, on_stream, from));
+                // The streams use the filter chains of `port`, which end with it.
+                tokio::select! {
+                    () = tunnel.run(serving) => {}
+                    () = poll_when_woken(drain_with(&tunnel, &port)) => {}
+                }
+            });
+        } else {
+            tasks.spawn(async move { tunnel.run(Box::pin(run_client(&tunnel, connection))).await });
+        }
         Ok(())
     }
 
-    /// Opens a stream in the least loaded tunnel, because a lost packet delays all of a tunnel's.
+    fn serves_exports_on(&self, port: &Arc<ListenerStats>) -> bool {
+        let settings = self.settings();
+        let Role::Hub { listener, exports, .. } = &settings.role else { return false };
+        exports.is_some() && !Arc::ptr_eq(listener, port)
+    }
+
+    /// Returns `true` if `server_name` belongs to an export to this site.
+    pub(crate) fn is_exported(&self, server_name: Option<&str>) -> bool {
+        let settings = self.settings();
+        let Role::Hub { exports: Some(exports), .. } = &settings.role else { return false };
+        server_name.is_some_and(|name| exports.contains(name))
+    }
+
+    /// Opens a stream to the site.
     pub(crate) fn open_stream(&self) -> io::Result<TunnelStream> {
-        let now = Instant::now();
         let mut state = self.state.lock();
-        let mut tunnels: Vec<_> = state.tunnels.values_mut().filter(|it| it.is_usable()).collect();
-        if tunnels.is_empty() {
+        if state.usable().next().is_none() {
             return Err(io::Error::other(
                 "the peer has no tunnel to this gateway: run consul peering doctor",
             ));
         }
-        tunnels.sort_by_cached_key(|it| (it.is_late(now), it.streams.get()));
-        let opened = tunnels.into_iter().find_map(|tunnel| tunnel.open_stream(now));
+        let opened = state.open_stream(|it| !it.is_forward);
         drop(state);
         let full =
             || io::Error::other("the peer's tunnels are full: run more gateways at the peer");
-        let (halves, slot) = opened.ok_or_else(full)?;
-        Ok(self.start_stream(halves, slot))
+        let (halves, link, slot) = opened.ok_or_else(full)?;
+        Ok(self.start_stream(halves, &link, slot))
     }
 }
 
-/// The halves of a new stream, and its place in the tunnel.
-type Opened = ((SendStream<Chunk>, Receiving), GaugeGuard);
+/// The halves of a new stream, its link, and its place in the tunnel.
+pub(super) type Opened = ((SendStream<Chunk>, Receiving), Arc<SharedLink>, GaugeGuard);
+
+impl State {
+    /// Opens a stream in the least loaded tunnel, because a lost packet delays all of a tunnel's.
+    pub(super) fn open_stream(&mut self, is_eligible: impl Fn(&Entry) -> bool) -> Option<Opened> {
+        let now = Instant::now();
+        let mut tunnels: Vec<_> =
+            self.tunnels.values_mut().filter(|it| it.is_usable() && is_eligible(it)).collect();
+        tunnels.sort_by_cached_key(|it| (it.is_late(now), it.streams.get()));
+        tunnels.into_iter().find_map(|tunnel| tunnel.open_stream(now))
+    }
+}
 
 impl Entry {
-    /// Returns the time since which a new stream has waited without any data from the site.
+    /// Returns the time since which a new stream has waited without any data from the other end.
     fn waiting_since(&self) -> Option<Instant> {
         let (received, since) = self.waiting_since?;
         (received == self.traffic.received.get()).then_some(since)
     }
 
-    fn is_late(&self, now: Instant) -> bool {
+    pub(super) fn is_late(&self, now: Instant) -> bool {
         self.waiting_since().is_some_and(|since| now > since + self.round_trip + RESPONSE_DELAY)
     }
 
     fn open_stream(&mut self, now: Instant) -> Option<Opened> {
         let slot = self.streams.acquire(Some(MAX_STREAMS.into()))?;
+        self.idle_pings = 0;
         if self.waiting_since().is_none() {
             self.waiting_since = Some((self.traffic.received.get(), now));
         }
@@ -124,21 +171,30 @@ impl Entry {
         // A handle that has queued a stream at h2's limit refuses the next one; a clone does not.
         let mut sender = self.sender.clone()?;
         let (response, send) = sender.send_request(request, false).ok()?;
-        Some(((send, Receiving::Response(response)), slot))
+        Some(((send, Receiving::Response(response)), Arc::clone(&self.link), slot))
     }
 }
 
-async fn serve(tunnel: &Tunnel, connection: Connection) -> Result<(), h2::Error> {
+/// Drains the tunnel once `listener` has closed. Never returns.
+async fn drain_with(tunnel: &Tunnel, listener: &ListenerStats) {
+    let mut is_listening = listener.is_listening.subscribe();
+    drop(is_listening.wait_for(|it| !it).await);
+    tunnel.advance(Phase::Draining);
+    pending::<()>().await;
+}
+
+/// Runs HTTP/2 at the end that opens the streams.
+pub(super) async fn run_client(tunnel: &Tunnel, connection: Connection) -> Result<(), h2::Error> {
+    let connection = LinkIo::new(connection, &tunnel.link);
     let mut builder = configure!(h2::client::Builder::new());
     let (sender, mut connection) =
         builder.enable_push(false).handshake::<_, Chunk>(connection).await?;
-    let pings = connection.ping_pong();
     // h2 closes the connection once its streams have ended and no handle remains.
     let watched = Mutex::new(Some(sender.clone()));
     let driving = poll_fn(|cx| {
         let result = connection.poll_unpin(cx);
         let mut watched = watched.lock();
-        // A handle's readiness is the only sign of the site's GOAWAY.
+        // A handle's readiness is the only sign of the server's GOAWAY.
         if let Some(Poll::Ready(Err(error))) = watched.as_mut().map(|it| it.poll_ready(cx)) {
             if error.reason() != Some(h2::Reason::NO_ERROR) {
                 return Poll::Ready(Err(error));
@@ -151,7 +207,7 @@ async fn serve(tunnel: &Tunnel, connection: Connection) -> Result<(), h2::Error>
     let controlling = async {
         let sent_at = Instant::now();
         let greeting = notice(&tunnel.peering.state.lock(), tunnel.id);
-        if !send_notice(&sender, greeting).await {
+        if !tunnel.is_forward && !send_notice(&sender, greeting).await {
             // The site has enough tunnels to this gateway, and closes this one.
             return pending().await;
         }
@@ -161,17 +217,20 @@ async fn serve(tunnel: &Tunnel, connection: Connection) -> Result<(), h2::Error>
             entry.advance(Phase::Open);
         });
         let announcing = async {
-            announce_changes(tunnel, sender, greeting).await;
+            if tunnel.is_forward {
+                drop(sender);
+                tunnel.wait_until_draining().await;
+            } else {
+                announce_changes(tunnel, sender, greeting).await;
+            }
             *watched.lock() = None;
         };
-        tokio::join!(announcing, tunnel.ping(pings));
+        tokio::join!(announcing, tunnel.ping());
     };
     let listening = async {
         if let Role::Hub { listener, .. } = &tunnel.peering.settings().role {
-            let mut is_listening = listener.is_listening.subscribe();
-            drop(is_listening.wait_for(|it| !it).await);
+            drain_with(tunnel, listener).await;
         }
-        tunnel.advance(Phase::Draining);
     };
     tokio::select! {
         result = driving => result,
@@ -183,7 +242,8 @@ async fn serve(tunnel: &Tunnel, connection: Connection) -> Result<(), h2::Error>
 fn notice(state: &State, id: u64) -> Option<Notice> {
     let Role::Hub { gateway, gateway_count, .. } = state.settings.role else { return None };
     let phase = state.tunnels.get(&id)?.phase.clamp(Phase::Open, Phase::Draining);
-    Some(Notice { gateway, gateway_count, phase })
+    let offers_forward = matches!(state.settings.role, Role::Hub { exports: Some(_), .. });
+    Some(Notice { gateway, gateway_count, phase, offers_forward })
 }
 
 /// Returns `true` if the site accepts the notice.

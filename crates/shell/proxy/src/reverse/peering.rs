@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -10,7 +11,7 @@ use std::{
 };
 
 use h2::client::SendRequest;
-use mesh::plan::HOST_WAS_REMOVED;
+use mesh::{flow_control::FullRates, plan::HOST_WAS_REMOVED};
 use model::{
     Str,
     tunnel::{TunnelError, TunnelStatus},
@@ -24,11 +25,12 @@ use super::{credentials::Credentials, failure::Failure};
 use crate::{
     connection::ConnectionContext,
     removals::Remote,
+    shared_link::SharedLink,
     stats::{Gauge, ListenerStats, Traffic},
     tunnel_stream::{Chunk, UnreadBudget},
 };
 
-/// Maximum number of a peering's tunnels at one gateway, including those that drain.
+/// Maximum number of a peering's tunnels of one direction at one gateway, with those that drain.
 const MAX_TUNNELS: usize = 64;
 /// Maximum time between failures that count as repeats, in seconds.
 const REPEAT_SECONDS: u64 = 60;
@@ -49,6 +51,8 @@ pub(crate) enum Role {
         gateway_count: u32,
         /// The listener for calls to sites. A tunnel is of no use while it is not bound.
         listener: Arc<ListenerStats>,
+        /// The server names that forward tunnels reach. `None` if the plan is too old to list them.
+        exports: Option<BTreeSet<Str>>,
     },
     Site {
         addresses: BTreeSet<Str>,
@@ -63,9 +67,9 @@ pub(super) enum Phase {
     Open,
     /// One end has a new certificate. The tunnel takes calls until it has been replaced.
     Stale,
-    /// The hub opens no more streams.
+    /// The client opens no more streams.
     Draining,
-    /// The site also refuses streams that are on their way.
+    /// The server also refuses streams that are on their way.
     Revoked,
 }
 
@@ -74,12 +78,20 @@ pub(super) enum Phase {
 pub(super) struct Entry {
     pub(super) phase: Phase,
     pub(super) address: Str,
+    /// `true` if the tunnel carries the site's calls instead of the hub's.
+    pub(super) is_forward: bool,
+    /// At a site, `true` if the hub's gateway has announced that it accepts forward tunnels.
+    pub(super) offers_forward: bool,
+    /// Number of pings since the last call of a forward tunnel ended.
+    pub(super) idle_pings: u32,
     /// At a site, the hub's gateway.
     pub(super) gateway: Option<u64>,
-    /// At a hub, the handle that opens streams.
+    /// At the calling end, the handle that opens streams.
     pub(super) sender: Option<SendRequest<Chunk>>,
     pub(super) streams: Gauge,
     pub(super) traffic: Arc<Traffic>,
+    pub(super) link: Arc<SharedLink>,
+    pub(super) full_rates: FullRates,
     pub(super) round_trip: Duration,
     /// The number of received bytes when a stream was first opened after them, and that time.
     pub(super) waiting_since: Option<(u64, Instant)>,
@@ -129,6 +141,20 @@ impl Entry {
     }
 }
 
+/// An attempt to open a forward tunnel that has not succeeded.
+#[derive(Debug)]
+pub(super) enum Dial {
+    Pending,
+    /// The gateway takes no forward tunnel, but may take ordinary connections.
+    Declined {
+        until: Instant,
+    },
+    Failed {
+        until: Instant,
+        error: io::Error,
+    },
+}
+
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) settings: Arc<Settings>,
@@ -138,6 +164,10 @@ pub(super) struct State {
     pub(super) tunnels: BTreeMap<u64, Entry>,
     /// At a site, the number of gateways that the hub last announced.
     pub(super) gateway_count: u32,
+    /// At a site, `true` if all the gateways that it last had tunnels to accept forward tunnels.
+    pub(super) is_forward_offered: bool,
+    /// At a site, the recent dials of forward tunnels, by address.
+    pub(super) dials: BTreeMap<Str, Dial>,
     /// At a site the last error of each address, and at a hub the last of all.
     errors: BTreeMap<Str, TunnelError>,
     was_connected: bool,
@@ -151,17 +181,17 @@ impl State {
         }
     }
 
-    fn is_site(&self) -> bool {
+    pub(super) fn is_site(&self) -> bool {
         Self::addresses(&self.settings).is_some()
     }
 
-    /// Returns the tunnels that take calls and need no replacement.
+    /// Returns the tunnels that take the hub's calls and need no replacement.
     pub(super) fn open(&self) -> impl Iterator<Item = &Entry> {
-        self.tunnels.values().filter(|it| it.phase == Phase::Open)
+        self.usable().filter(|it| it.phase == Phase::Open)
     }
 
     pub(super) fn usable(&self) -> impl Iterator<Item = &Entry> {
-        self.tunnels.values().filter(|it| it.is_usable())
+        self.tunnels.values().filter(|it| !it.is_forward && it.is_usable())
     }
 
     pub(super) fn record(&mut self, address: &Str, failure: Failure) {
@@ -188,12 +218,22 @@ impl State {
         let is_dialed =
             |address: &Str| Self::addresses(&settings).is_none_or(|all| all.contains(address));
         let replaced: BTreeSet<u64> = self.open().filter_map(|it| it.gateway).collect();
+        let forward = self.tunnels.values().filter(|it| it.is_forward && it.phase == Phase::Open);
+        let replaced_addresses: BTreeSet<Str> = forward.map(|it| it.address.clone()).collect();
+        let lacks_exports = matches!(settings.role, Role::Hub { exports: None, .. });
         let is_accepting = self.is_accepting;
         let mut failures = Vec::new();
         self.tunnels.retain(|_, tunnel| {
             // Only a tunnel that was stale before can have a replacement among `replaced`.
-            let is_replaced = tunnel.phase == Phase::Stale
-                && tunnel.gateway.is_some_and(|gateway| replaced.contains(&gateway));
+            let (has_successor, is_wanted) = if tunnel.is_forward {
+                (replaced_addresses.contains(&tunnel.address), !lacks_exports)
+            } else {
+                (
+                    tunnel.gateway.is_some_and(|it| replaced.contains(&it)),
+                    is_dialed(&tunnel.address),
+                )
+            };
+            let is_replaced = tunnel.phase == Phase::Stale && has_successor;
             if let Err(failure) = tunnel.verify(&settings.credentials) {
                 failures.push((tunnel.address.clone(), failure));
                 return false;
@@ -203,7 +243,7 @@ impl State {
                     failures.push((tunnel.address.clone(), Failure::identity_rejected(reason)));
                 }
                 tunnel.advance(Phase::Revoked);
-            } else if is_replaced || !is_accepting || !is_dialed(&tunnel.address) {
+            } else if is_replaced || !is_accepting || !is_wanted {
                 tunnel.advance(Phase::Draining);
             }
             true
@@ -212,6 +252,10 @@ impl State {
             self.record(&address, failure);
         }
         self.errors.retain(|address, _| is_dialed(address));
+        if self.usable().next().is_some() {
+            let is_offered = self.usable().all(|it| it.offers_forward);
+            self.is_forward_offered = is_offered;
+        }
     }
 
     fn status(&self) -> TunnelStatus {
@@ -226,6 +270,7 @@ impl State {
             }
         });
         let met: BTreeSet<u64> = self.usable().filter_map(|it| it.gateway).collect();
+        let rates = || self.tunnels.values().map(|it| it.full_rates);
         TunnelStatus {
             peer: peer.name.clone(),
             peering_id: peer.peering_id.clone(),
@@ -233,6 +278,9 @@ impl State {
             tunnels,
             streams: self.tunnels.values().map(|it| it.streams.get() as u32).sum(),
             round_trip_micros: self.usable().map(|it| it.round_trip.as_micros() as u64).min(),
+            full_send_rate: Some(rates().map(|it| it.sent).sum::<u64>()).filter(|it| *it > 0),
+            full_receive_rate: Some(rates().map(|it| it.received).sum::<u64>())
+                .filter(|it| *it > 0),
             gateways_met: met.len() as u32,
             gateway_count: self.gateway_count,
             last_error: errors.max_by_key(|error| (!error.is_resolved, error.at, error.repeats)),
@@ -268,6 +316,8 @@ impl Peering {
             is_removed: false,
             tunnels: BTreeMap::new(),
             gateway_count: 0,
+            is_forward_offered: false,
+            dials: BTreeMap::new(),
             errors: BTreeMap::new(),
             was_connected: false,
         };
@@ -358,8 +408,10 @@ impl Peering {
             if let Some(reason) = entry.revocation(entry.verified_at.as_secs()) {
                 return Err(Failure::identity_rejected(reason));
             }
-            if state.tunnels.len() >= MAX_TUNNELS {
-                let oldest = state.tunnels.iter().find(|(_, it)| it.phase >= Phase::Draining);
+            let mut alike =
+                state.tunnels.iter().filter(|(_, it)| it.is_forward == entry.is_forward);
+            if alike.clone().count() >= MAX_TUNNELS {
+                let oldest = alike.find(|(_, it)| it.phase >= Phase::Draining);
                 let oldest = *oldest.ok_or_else(Failure::too_many)?.0;
                 state.tunnels.remove(&oldest);
             }

@@ -9,9 +9,14 @@ use http::{Method, Request, Response, StatusCode};
 use mesh::HostPort;
 use model::{Str, tunnel::TunnelFailure};
 use throttle::{Backoff, jitter};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsConnector;
 
 use super::{
+    credentials::Credentials,
     failure::{Failure, tls_error},
     peering::{Peering, Phase, State},
     tunnel::{
@@ -21,6 +26,7 @@ use super::{
 use crate::{
     connection::poll_when_woken,
     read_ahead::ReadAhead,
+    shared_link::LinkIo,
     socket::{Socket, configure_tcp, connect_tcp},
     tunnel_stream::{Chunk, Receiving},
 };
@@ -28,14 +34,14 @@ use crate::{
 /// Minimum number of tunnels to each address of the hub.
 const MIN_TUNNELS: usize = 2;
 /// Maximum number of tunnels to one gateway of the hub.
-const MAX_TUNNELS: usize = 8;
+pub(super) const MAX_TUNNELS: usize = 8;
 /// Number of streams from which a tunnel counts as busy.
-const HALF_FULL: u64 = MAX_STREAMS as u64 / 2;
+pub(super) const HALF_FULL: u64 = MAX_STREAMS as u64 / 2;
 const REDIAL: Backoff = Backoff::from_millis(500, 8_000);
 /// The delays between spare dials, which look for further gateways behind a load balancer.
 const SPARE_DIAL: Backoff = Backoff::from_millis(500, 30_000);
 
-/// Serves a stream from the hub, given the other end of the tunnel's socket.
+/// Serves a stream from the peer, given the other end of the tunnel's socket.
 pub(crate) type OnStream = Arc<dyn Fn(Socket, SocketAddr) + Send + Sync>;
 
 /// The reasons for dialing an address.
@@ -115,7 +121,7 @@ impl SiteDialer {
     /// Dials once. Returns `false` if the tunnel was not needed, or has recorded its own failure.
     async fn open(&self, address: &Str) -> Result<bool, Failure> {
         let credentials = Arc::clone(&self.peering.settings().credentials);
-        let connector = credentials.connector()?;
+        let connector = credentials.connector(false)?;
         let HostPort { address: host, port } = &self.address;
         let tcp = match self.forward_proxy.select(host, *port) {
             Some(proxy) => {
@@ -123,7 +129,7 @@ impl SiteDialer {
                 result.map_err(|error| Failure::of_proxy(&proxy.address(), &error))?
             }
             None => {
-                let dial = connect_tcp(&self.address, OPEN_TIMEOUT);
+                let dial = connect_tcp(&self.address);
                 let result = timeout(OPEN_TIMEOUT, dial).await;
                 result
                     .unwrap_or_else(|elapsed| Err(elapsed.into()))
@@ -131,31 +137,55 @@ impl SiteDialer {
             }
         };
         configure_tcp(&tcp);
-        let from = tcp.peer_addr().map_err(Failure::hub_unreachable)?;
+        let from = tcp.peer_addr().map_err(Failure::closed)?;
+        let (tunnel, connection) =
+            self.peering.handshake(tcp, address, credentials, connector, false).await?;
+
+        let id = tunnel.id;
+        let on_stream = Arc::clone(&self.on_stream);
+        let running = async move {
+            tunnel.run(Box::pin(run_server(&tunnel, connection, on_stream, from))).await
+        };
+        self.peering.connections.tasks.spawn(running);
+        Ok(self.peering.wait_until_started(id).await)
+    }
+}
+
+impl Peering {
+    /// Returns a tunnel that both ends have admitted. `connector` is that of `credentials`.
+    pub(super) async fn handshake(
+        self: &Arc<Self>,
+        tcp: TcpStream,
+        address: &Str,
+        credentials: Arc<Credentials>,
+        connector: TlsConnector,
+        is_forward: bool,
+    ) -> Result<(Tunnel, Connection), Failure> {
         let handshake = async {
             let name = pki::sni(&credentials.peer.server_name);
             let tls = connector.connect(name, ReadAhead::new(Socket::Tcp(tcp), &[])).await;
             let tls = tls.map_err(|error| Failure::of_handshake(&error))?;
             let (tunnel, entry, mut connection) =
-                Tunnel::new(&self.peering, tls.into(), address.clone(), Arc::clone(&credentials));
-            self.peering.admit(tunnel.id, entry)?;
+                Tunnel::new(self, tls.into(), address.clone(), Arc::clone(&credentials));
+            if tunnel.is_forward != is_forward {
+                let problem = "the hub's gateway takes no forward tunnels";
+                return Err(Failure::new(TunnelFailure::NotAccepted, problem, "upgrade it"));
+            }
+            self.admit(tunnel.id, entry)?;
             read_verdict(&mut connection).await?;
             Ok::<_, Failure>((tunnel, connection))
         };
         let result = timeout(OPEN_TIMEOUT, Box::pin(handshake)).await;
-        let (tunnel, connection) =
-            result.map_err(|_| Failure::hub_unreachable("the TLS handshake timed out"))??;
+        result.map_err(|_| Failure::stalled())?
+    }
 
-        let id = tunnel.id;
-        let on_stream = Arc::clone(&self.on_stream);
-        let running =
-            async move { tunnel.run(Box::pin(serve(&tunnel, connection, on_stream, from))).await };
-        self.peering.connections.tasks.spawn(running);
+    /// Returns `true` once the tunnel `id` takes calls, or `false` once it never will.
+    pub(super) async fn wait_until_started(&self, id: u64) -> bool {
         let outcome = |state: &State| match state.tunnels.get(&id) {
             Some(entry) => (entry.phase != Phase::Starting).then_some(entry.is_usable()),
             None => Some(false),
         };
-        Ok(self.peering.wait_for(outcome).await)
+        self.wait_for(outcome).await
     }
 }
 
@@ -179,24 +209,26 @@ async fn read_verdict(connection: &mut Connection) -> Result<(), Failure> {
     }
 }
 
-async fn serve(
+/// Runs HTTP/2 at the end that serves the streams.
+pub(super) async fn run_server(
     tunnel: &Tunnel,
     connection: Connection,
     on_stream: OnStream,
     from: SocketAddr,
 ) -> Result<(), h2::Error> {
+    let connection = LinkIo::new(connection, &tunnel.link);
     let builder = configure!(h2::server::Builder::new());
     let mut connection = builder.handshake::<_, Chunk>(connection).await?;
-    let pings = connection.ping_pong();
     let Tunnel { peering, id, .. } = tunnel;
     let pinging = async {
         // The first pong opens the tunnel. After the greeting, it shows that the hub has too.
-        peering.wait_for(|state| state.tunnels.get(id)?.gateway).await;
-        tunnel.ping(pings).await;
+        if !tunnel.is_forward {
+            peering.wait_for(|state| state.tunnels.get(id)?.gateway).await;
+        }
+        tunnel.ping().await;
     };
     let mut pinging = pin!(poll_when_woken(pinging));
-    let drains = |state: &State| (state.tunnels.get(id)?.phase >= Phase::Draining).then_some(());
-    let mut draining = pin!(poll_when_woken(peering.wait_for(drains)).fuse());
+    let mut draining = pin!(poll_when_woken(tunnel.wait_until_draining()).fuse());
     loop {
         tokio::select! {
             request = connection.accept() => {
@@ -214,14 +246,20 @@ async fn serve(
 }
 
 fn handle_notice(tunnel: &Tunnel, request: &Request<RecvStream>, mut respond: SendResponse<Chunk>) {
-    let Some(notice) = Notice::parse(request.headers()) else {
+    let Some(notice) = Notice::parse(request.headers()).filter(|_| !tunnel.is_forward) else {
         return respond.send_reset(Reason::REFUSED_STREAM);
     };
     let is_kept = tunnel.peering.update(|state| {
         let gateway = Some(notice.gateway);
         let is_needed = state.lacks_tunnels(&tunnel.address) || state.needs_tunnel_to(gateway);
         state.gateway_count = notice.gateway_count;
+        if notice.phase == Phase::Stale {
+            // Forward tunnels have no notices, and any of them may lead to the renewed gateway.
+            let forward = state.tunnels.values_mut().filter(|it| it.is_forward && it.is_usable());
+            forward.for_each(|it| it.advance(Phase::Stale));
+        }
         let Some(entry) = state.tunnels.get_mut(&tunnel.id) else { return false };
+        entry.offers_forward = notice.offers_forward;
         if entry.gateway.is_none() && !is_needed {
             entry.advance(Phase::Draining);
         } else if notice.phase > Phase::Open {
@@ -253,5 +291,5 @@ fn accept_stream(
         tunnel.peering.review();
     }
     let halves = (send, Receiving::Body(request.into_body()));
-    Some(Socket::Tunnel(tunnel.peering.start_stream(halves, slot)))
+    Some(Socket::Tunnel(tunnel.peering.start_stream(halves, &tunnel.link, slot)))
 }

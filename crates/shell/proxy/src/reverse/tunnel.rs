@@ -1,7 +1,6 @@
 //! The parts of a tunnel that both ends share: HTTP/2 settings, notices, pings and closing.
 
 use std::{
-    future::pending,
     io,
     pin::Pin,
     sync::Arc,
@@ -9,26 +8,28 @@ use std::{
     time::Duration,
 };
 
-use h2::{Ping, PingPong, SendStream};
+use h2::SendStream;
 use http::{HeaderMap, Method, Request};
+use mesh::flow_control::FullRates;
 use model::{Str, tunnel::TunnelFailure};
 use rustls::pki_types::UnixTime;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
 use tokio_rustls::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    credentials::Credentials,
+    credentials::{Credentials, FORWARD_PROTOCOL},
     failure::Failure,
-    peering::{Entry, Peering, Phase, next_serial},
+    peering::{Entry, Peering, Phase, State, next_serial},
 };
 use crate::{
     buffer::{BUFFER_SIZE, Buffer},
     connection::poll_when_woken,
     read_ahead::ReadAhead,
+    shared_link::SharedLink,
     stats::{Gauge, GaugeGuard, Traffic},
     stream::Stream,
     tunnel_stream::{Chunk, Receiving, TunnelStream},
@@ -45,8 +46,8 @@ pub(super) const STREAM_WINDOW: u32 = 3 << 20;
 const _: () = assert!(MAX_H2_STREAMS * STREAM_WINDOW < 1 << 31);
 /// Timeout for each of the steps that open a tunnel.
 pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of bytes received in one interval from which a tunnel is not pinged.
-const BUSY_BYTES: u64 = 1 << 20;
+/// Number of pings without a call after which a site closes a forward tunnel.
+const MAX_IDLE_PINGS: u32 = 12;
 
 /// The bytes that a hub sends in place of HTTP/2's preface if it does not admit a verified site.
 pub(super) const FULL: &[u8] = b"F";
@@ -85,6 +86,7 @@ pub(super) struct Notice {
     pub(super) gateway_count: u32,
     /// `Open`, `Stale` or `Draining`.
     pub(super) phase: Phase,
+    pub(super) offers_forward: bool,
 }
 
 impl Notice {
@@ -96,6 +98,7 @@ impl Notice {
         };
         let request = Request::builder().method(Method::PUT).uri("https://tunnel/notice");
         let request = request.header("gateway", self.gateway).header("phase", phase);
+        let request = request.header("forward", u16::from(self.offers_forward));
         request.header("gateway-count", self.gateway_count).body(()).ok()
     }
 
@@ -107,7 +110,13 @@ impl Notice {
             _ => Phase::Draining,
         };
         let gateway_count = header("gateway-count")?.parse().ok()?;
-        Some(Self { gateway: header("gateway")?.parse().ok()?, gateway_count, phase })
+        let offers_forward = header("forward") == Some("1");
+        Some(Self {
+            gateway: header("gateway")?.parse().ok()?,
+            gateway_count,
+            phase,
+            offers_forward,
+        })
     }
 }
 
@@ -147,8 +156,10 @@ impl AsyncWrite for Connection {
 pub(super) struct Tunnel {
     pub(super) peering: Arc<Peering>,
     pub(super) id: u64,
+    pub(super) is_forward: bool,
     pub(super) address: Str,
     pub(super) streams: Gauge,
+    pub(super) link: Arc<SharedLink>,
     traffic: Arc<Traffic>,
     close: CancellationToken,
 }
@@ -168,6 +179,7 @@ impl Tunnel {
             TlsStream::Server(tls) => tls.get_mut().1.set_buffer_limit(limit),
         }
         let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let is_forward = tls.get_ref().1.alpn_protocol() == Some(FORWARD_PROTOCOL);
         let removals = &peering.connections.removals;
         let registration = removals.register(&certificates, || credentials.issuers());
         let traffic = Arc::default();
@@ -175,18 +187,25 @@ impl Tunnel {
         let tunnel = Self {
             peering: Arc::clone(peering),
             id: next_serial(),
+            is_forward,
             address,
             streams: Gauge::default(),
+            link: SharedLink::new(),
             traffic,
             close: peering.connections.force_close.child_token(),
         };
         let entry = Entry {
             phase: Phase::Starting,
             address: tunnel.address.clone(),
+            is_forward,
+            offers_forward: false,
+            idle_pings: 0,
             gateway: None,
             sender: None,
             streams: tunnel.streams.clone(),
             traffic: Arc::clone(&tunnel.traffic),
+            link: Arc::clone(&tunnel.link),
+            full_rates: FullRates::default(),
             round_trip: Duration::ZERO,
             waiting_since: None,
             credentials,
@@ -209,6 +228,12 @@ impl Tunnel {
 
     pub(super) fn phase(&self) -> Phase {
         self.peering.state.lock().tunnels.get(&self.id).map_or(Phase::Revoked, |it| it.phase)
+    }
+
+    pub(super) async fn wait_until_draining(&self) {
+        let drains =
+            |state: &State| (state.tunnels.get(&self.id)?.phase >= Phase::Draining).then_some(());
+        self.peering.wait_for(drains).await;
     }
 
     /// Runs `serving` until it ends, the peering closes the tunnel, or the other end falls silent.
@@ -241,31 +266,40 @@ impl Tunnel {
         };
         self.peering.update(|state| {
             let entry = state.tunnels.remove(&self.id).filter(|it| it.phase < Phase::Draining);
-            if let (Some(_), Some(failure)) = (entry, failure) {
+            let (Some(_), Some(failure)) = (entry, failure) else { return };
+            if !self.is_forward {
                 state.record(&self.address, failure);
+            } else if state.is_site() {
+                // The status describes the hub's way in. The site's calls report their own resets.
+                self.peering.connections.failures.warn(format_args!(
+                    "lost the tunnel for calls to {}: {}",
+                    self.address, failure.detail
+                ));
             }
         });
     }
 
     /// Measures the round-trip time, and keeps the connection from looking idle. Never returns.
-    pub(super) async fn ping(&self, pings: Option<PingPong>) {
-        let Some(mut pings) = pings else { return pending().await };
-        let mut before = self.traffic.received.get();
+    pub(super) async fn ping(&self) {
         loop {
-            // h2 stops reading while a ping waits for buffer space. If both ends did that under
-            // load, neither would ever read again.
-            let received = self.traffic.received.get();
-            if received - std::mem::replace(&mut before, received) < BUSY_BYTES {
-                let sent_at = Instant::now();
-                if pings.ping(Ping::opaque()).await.is_err() {
-                    return pending().await;
-                }
+            // The next ping does not wait for an acknowledgement that is queued behind data, or a
+            // sender of that data would hear nothing.
+            let next_at = Instant::now() + self.peering.connections.limits.ping_interval;
+            let _ = timeout_at(next_at, self.link.ping()).await;
+            if let Some((round_trip, full_rates)) = self.link.measure(&self.traffic) {
                 self.edit(|entry| {
-                    entry.round_trip = Instant::now() - sent_at;
+                    entry.round_trip = round_trip;
+                    entry.full_rates = full_rates;
                     entry.advance(Phase::Open);
+                    if entry.is_forward && entry.sender.is_some() && entry.streams.get() == 0 {
+                        entry.idle_pings += 1;
+                        if entry.idle_pings > MAX_IDLE_PINGS {
+                            entry.advance(Phase::Draining);
+                        }
+                    }
                 });
             }
-            sleep(self.peering.connections.limits.ping_interval).await;
+            sleep_until(next_at).await;
         }
     }
 }
@@ -280,8 +314,9 @@ impl Peering {
     pub(super) fn start_stream(
         &self,
         halves: (SendStream<Chunk>, Receiving),
+        link: &Arc<SharedLink>,
         slot: GaugeGuard,
     ) -> TunnelStream {
-        TunnelStream::start(halves, slot, self.serial, &self.budget, &self.connections.tasks)
+        TunnelStream::start(halves, link, slot, self.serial, &self.budget, &self.connections.tasks)
     }
 }

@@ -12,6 +12,7 @@ use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
     sidecar::{Sidecar, add_upstream, allow_all_plan, connect, connect_tls, empty_plan, free_port},
+    tunnel_fixture::read_all,
     wait::with_timeout,
 };
 
@@ -71,6 +72,34 @@ async fn truncated_response_resets_client() {
             .await
             .is_err_and(|error| { error.kind() == std::io::ErrorKind::ConnectionReset })
     );
+}
+
+#[tokio::test]
+async fn missing_close_notify_is_a_reset_only_if_the_cluster_requires_it() {
+    let home = Cluster::new("home");
+    let config = home.identity("db").server_config(&[&*home.bundle("")]).unwrap();
+    let acceptor = tokio_rustls::TlsAcceptor::from(config);
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ports = [server.local_addr().unwrap().port()];
+    for (is_required, is_sent, is_reset) in
+        [(true, false, true), (true, true, false), (false, false, false)]
+    {
+        let local = free_port().await;
+        let mut plan = empty_plan("web", &home);
+        add_upstream(&mut plan, "db", "", local, &home.uri("db"), &ports).requires_close_notify =
+            is_required;
+        let _web = Sidecar::start(plan, home.leaf("web"));
+        let mut caller = connect(local).await;
+        let (tcp, _) = with_timeout("the call arrives", server.accept()).await.unwrap();
+        let mut tls = acceptor.accept(tcp).await.unwrap();
+        tls.write_all(b"half").await.unwrap();
+        tls.flush().await.unwrap();
+        if is_sent {
+            tls.shutdown().await.unwrap();
+        }
+        drop(tls);
+        assert_eq!(read_all(&mut caller).await, (4, is_reset));
+    }
 }
 
 #[tokio::test]

@@ -244,3 +244,64 @@ async fn large_body_survives_a_late_rejection_of_http1() {
     }
     assert_eq!(received.len(), 100_000);
 }
+
+#[tokio::test]
+async fn stalled_streams_of_small_messages_spare_the_stream_of_another_caller() {
+    const DATA: [u8; 2] = [0, 0];
+    const OPEN_HEADERS: [u8; 2] = [1, 4];
+    const STATUS_200: &[u8] = b"\x88";
+    let proxy = HttpProxy::start(|_| {}).await;
+    let mut builder = h2::client::Builder::new();
+    let handshake = builder.initial_window_size(0).handshake::<_, Bytes>(connect(proxy.port).await);
+    let (stalled, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let _calls = [(); 12].map(|()| stalled.clone().send_request(grpc("/a"), true).unwrap());
+    let (mut server, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
+    server.write_all(&frame(SETTINGS, 0, &[])).await.unwrap();
+    let mut read_request = async |stream: u8| {
+        let mut received = Vec::new();
+        while !received.ends_with(&[HEADERS[0], HEADERS[1], 0, 0, 0, stream]) {
+            received.push(with_timeout("a request", server.read_u8()).await.unwrap());
+        }
+    };
+    read_request(23).await;
+    let (response, _upload) = client(&proxy).await.send_request(grpc("/b"), true).unwrap();
+    read_request(25).await;
+    // The acknowledgement of the proxy's settings puts its stream window into effect.
+    let mut bytes = frame([4, 1], 0, &[]);
+    for stream in (1..25).step_by(2) {
+        bytes.extend(frame(OPEN_HEADERS, stream, STATUS_200));
+        bytes.extend(frame(DATA, stream, &[7; 30]).repeat(21_000));
+    }
+    bytes.extend([frame(OPEN_HEADERS, 25, STATUS_200), frame(DATA, 25, b"alive")].concat());
+    with_timeout("the messages", server.write_all(&bytes)).await.unwrap();
+    let mut response = with_timeout("a response", response).await.unwrap().into_body();
+    assert_eq!(data(&mut response).await, "alive");
+}
+
+#[tokio::test]
+async fn requests_with_an_empty_data_frame_spare_the_connection() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let client = client(&proxy).await;
+    let _first = client.clone().send_request(grpc("/a"), true).unwrap();
+    let mut requests = server(&proxy).await;
+    let _held = next(&mut requests).await;
+    for _ in 0..3 {
+        let mut uploads = Vec::new();
+        for _ in 0..40 {
+            let (response, upload) = client.clone().send_request(grpc("/a"), false).unwrap();
+            uploads.push((response, upload, next(&mut requests).await));
+        }
+        for (_, upload, _) in &mut uploads {
+            upload.send_data(Bytes::new(), false).unwrap();
+            upload.send_data("body".into(), true).unwrap();
+        }
+        for (_, _, (request, responder)) in &mut uploads {
+            assert_eq!(data(request.body_mut()).await, "body");
+            responder.send_response(Response::new(()), true).unwrap();
+        }
+        for (response, ..) in uploads {
+            assert_eq!(with_timeout("a response", response).await.unwrap().status(), 200);
+        }
+    }
+}

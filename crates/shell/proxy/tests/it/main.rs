@@ -19,6 +19,7 @@ mod removals;
 mod sidecar;
 mod suspension;
 mod table;
+mod tunnel_directions;
 mod tunnel_fixture;
 mod tunnel_peers;
 mod tunnel_streams;

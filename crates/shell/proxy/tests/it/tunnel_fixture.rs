@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use connector::forward::ProxySettings;
@@ -24,6 +25,7 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
     task::JoinSet,
+    time::timeout,
 };
 
 use crate::{
@@ -35,7 +37,7 @@ use crate::{
 };
 
 /// The hub's address, which only the forward proxy can resolve.
-const HUB_HOST: &str = "hub.test";
+pub(crate) const HUB_HOST: &str = "hub.test";
 
 pub(crate) fn gateway_uri(cluster: &Cluster) -> String {
     format!("spiffe://{}.consul/gateway/mesh/dc/dc1", cluster.name)
@@ -117,7 +119,7 @@ pub(crate) fn site_plan(site: &Cluster, hub: &Cluster, application: u16) -> Plan
 
 /// A forward proxy that requires credentials. It is also the hub's load balancer.
 pub(crate) struct ForwardProxy {
-    port: u16,
+    pub(crate) port: u16,
     pub(crate) rules: Arc<Mutex<Rules>>,
     /// Number of connections that it has forwarded.
     pub(crate) forwarded: Arc<AtomicUsize>,
@@ -132,12 +134,15 @@ pub(crate) struct Rules {
     pub(crate) status: u16,
     /// Number of connections after which it refuses further ones.
     pub(crate) max_forwarded: usize,
+    /// If set, new connections end cleanly after this silence, a half-close or a reset.
+    pub(crate) idle_timeout: Option<Duration>,
 }
 
 impl ForwardProxy {
     pub(crate) async fn start(port: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let rules = Rules { ports: vec![port], status: 200, max_forwarded: usize::MAX };
+        let rules =
+            Rules { ports: vec![port], status: 200, max_forwarded: usize::MAX, idle_timeout: None };
         let rules = Arc::new(Mutex::new(rules));
         let forwarded = Arc::<AtomicUsize>::default();
         let interrupt = watch::Sender::new(false);
@@ -198,14 +203,38 @@ async fn forward(
     let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
+    let idle_timeout = rules.lock().idle_timeout;
     if !*interrupt.borrow_and_update() {
         tokio::select! {
-            result = tokio::io::copy_bidirectional(&mut client, &mut server) => return result.map(drop),
+            result = copy(&mut client, &mut server, idle_timeout) => return result,
             _ = interrupt.changed() => {}
         }
     }
     drop(interrupt.wait_for(|is_frozen| !is_frozen).await);
     Ok(())
+}
+
+async fn copy(
+    client: &mut TcpStream,
+    server: &mut TcpStream,
+    idle_timeout: Option<Duration>,
+) -> io::Result<()> {
+    let Some(limit) = idle_timeout else {
+        return tokio::io::copy_bidirectional(client, server).await.map(drop);
+    };
+    let mut up = vec![0; 4096];
+    let mut down = vec![0; 4096];
+    loop {
+        let (length, is_upload) = tokio::select! {
+            read = timeout(limit, client.read(&mut up)) => (read??, true),
+            read = server.read(&mut down) => (read?, false),
+        };
+        match length {
+            0 => return Ok(()),
+            _ if is_upload => server.write_all(&up[..length]).await?,
+            _ => client.write_all(&down[..length]).await?,
+        }
+    }
 }
 
 /// A hub and a site that have a tunnel.
@@ -251,7 +280,15 @@ impl Pair {
 }
 
 pub(crate) async fn call(port: u16, application: &TcpListener) -> (TcpStream, TcpStream) {
-    let (caller, hello) = send_client_hello(port, "db").await;
+    call_name(port, "db", application).await
+}
+
+pub(crate) async fn call_name(
+    port: u16,
+    name: &str,
+    application: &TcpListener,
+) -> (TcpStream, TcpStream) {
+    let (caller, hello) = send_client_hello(port, name).await;
     let (mut callee, _) = with_timeout("the call arrives", application.accept()).await.unwrap();
     let mut received = vec![0; hello.len()];
     callee.read_exact(&mut received).await.unwrap();

@@ -316,7 +316,9 @@ async fn site_names_each_obstacle_on_the_way_to_the_hub() {
     expect(closed, TunnelFailure::ProxyUnreachable).await;
     expect(proxy.settings("hunter2"), TunnelFailure::ProxyUnauthorized).await;
     for (status, cause) in [
+        (401, TunnelFailure::ProxyUnauthorized),
         (403, TunnelFailure::ProxyRefused),
+        (500, TunnelFailure::HubUnreachable),
         (503, TunnelFailure::HubUnreachable),
         (200, TunnelFailure::NotAccepted),
     ] {

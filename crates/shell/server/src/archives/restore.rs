@@ -15,8 +15,8 @@ use raft::rt::{self, channel::Mutex};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{
-    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, TERMS_VERSION, pack_for_log,
-    query, restore_report,
+    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, PEER_GROUPS_VERSION, Store,
+    TERMS_VERSION, pack_for_log, query, restore_report,
 };
 
 use super::{
@@ -245,13 +245,13 @@ impl SnapshotRestorer {
             let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
-            let has_terms = state::restore::has_partner_settings(&store);
+            let feature = PeerFeature::newest_in(&store);
             let packed = (mode == RestoreMode::Apply).then(|| pack_for_log(&store)).transpose();
             let packed = packed.map_err(|error| RpcError::internal(&error))?;
             warnings.extend(restore_report::peer_changes(store, &replica.store())?);
-            Ok::<_, RpcError>((packed, summary, warnings, uses_vault, has_terms))
+            Ok::<_, RpcError>((packed, summary, warnings, uses_vault, feature))
         });
-        let (packed, summary, mut warnings, uses_vault, has_terms) =
+        let (packed, summary, mut warnings, uses_vault, feature) =
             prepared.await.map_err(|error| RpcError::internal(&error))??;
         let report = |index: u64, warnings: Vec<String>| Restored {
             index,
@@ -260,8 +260,8 @@ impl SnapshotRestorer {
         if uses_vault {
             require_vault_support(&self.replica).await?;
         }
-        if has_terms {
-            require_terms_support(&self.replica).await?;
+        if let Some(feature) = feature {
+            feature.require(&self.replica).await?;
         }
         let Some(packed) = packed else {
             return Ok(report(self.replica.store().index(), warnings));
@@ -417,16 +417,37 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     })
 }
 
-async fn require_terms_support(replica: &Replica) -> Result<(), RpcError> {
-    replica.wait_for_apply_version(TERMS_VERSION).await;
-    if replica.store().apply_version() >= TERMS_VERSION {
-        return Ok(());
+/// A part of a snapshot that restricts peers, and that an earlier release would drop.
+#[derive(Clone, Copy)]
+enum PeerFeature {
+    Terms,
+    Groups,
+}
+
+impl PeerFeature {
+    fn newest_in(store: &Store) -> Option<Self> {
+        if state::peer_groups::are_in_use(store) {
+            return Some(Self::Groups);
+        }
+        state::restore::has_partner_settings(store).then_some(Self::Terms)
     }
-    Err(RpcError::InvalidRequest(
-        "nothing was restored: the snapshot has peering terms, a tunnel or a peering token that \
-         expires; upgrade all servers to Proconsul 0.5.0 or later"
-            .into(),
-    ))
+
+    async fn require(self, replica: &Replica) -> Result<(), RpcError> {
+        let (version, release, content) = match self {
+            Self::Terms => {
+                (TERMS_VERSION, "0.5.0", "peering terms, a tunnel or a peering token that expires")
+            }
+            Self::Groups => (PEER_GROUPS_VERSION, "0.6.0", "peer groups"),
+        };
+        replica.wait_for_apply_version(version).await;
+        if replica.store().apply_version() >= version {
+            return Ok(());
+        }
+        Err(RpcError::InvalidRequest(format!(
+            "nothing was restored: the snapshot has {content}; upgrade all servers to Proconsul \
+             {release} or later"
+        )))
+    }
 }
 
 /// Returns a warning that names the peerings that the restored cluster dials, or has omitted.

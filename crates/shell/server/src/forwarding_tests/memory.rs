@@ -34,6 +34,7 @@ async fn no_server_holds_an_old_store_while_proxies_and_peerings_exist() {
             meta: BTreeMap::new(),
             server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
             expires_in: None,
+            group: None,
         };
         client.operate(ANONYMOUS, generate).await.unwrap();
         record().await;

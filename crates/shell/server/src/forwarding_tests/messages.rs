@@ -58,11 +58,18 @@ async fn peering_and_mesh_operations_survive() {
         meta,
         server_external_addresses,
         expires_in: Some(Duration::from_secs(3_600)),
+        group: None,
     };
     let peering_token = run(cluster, generate).await.token;
     let (peer_name, meta) = (name(), self::meta());
-    let establish =
-        Establish { peer_name, partition: partition(), peering_token, meta, one_way: true };
+    let establish = Establish {
+        peer_name,
+        partition: partition(),
+        peering_token,
+        meta,
+        one_way: true,
+        group: None,
+    };
     assert_survives(&Operation::from(establish));
     for name in [name(), "missing".into()] {
         let (partition, domain) = (partition(), "consul".into());

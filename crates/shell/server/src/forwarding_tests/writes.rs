@@ -170,6 +170,7 @@ async fn repeated_establish_warns_that_its_token_may_be_used() {
         peering_token: Secret::new("rejected".into()),
         meta: Default::default(),
         one_way: false,
+        group: None,
     };
     let results = twice(&cluster, ANONYMOUS, LeaderRequest::Operation(establish.into())).await;
     let warns = |result: Result<_, RpcError>| {

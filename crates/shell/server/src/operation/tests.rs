@@ -68,6 +68,7 @@ async fn generate_test_token(server: &Server, request: RequestId) -> String {
         meta: BTreeMap::new(),
         server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
         expires_in: None,
+        group: None,
     };
     let outcome =
         server.cluster().backend().operations.operate(request, None, params.into()).await.unwrap();
@@ -123,6 +124,7 @@ fn serializes_secret_but_redacts_debug_output() {
         peering_token: Secret::new("hunter2".to_owned()),
         meta: BTreeMap::new(),
         one_way: false,
+        group: None,
     });
     let bytes = rmp_serde::to_vec_named(&params).unwrap();
     let Operation::Establish(decoded) = rmp_serde::from_slice(&bytes).unwrap() else {

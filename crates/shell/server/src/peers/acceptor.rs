@@ -275,7 +275,7 @@ impl PeerStreamHandler {
         }
         self.admit_dialer(&row, &open, &mut takeovers).await?;
         let tunnel = self.record_tunnel(&row.peering.id, open.tunnel).await?;
-        self.start_stream(&row, tunnel, open.at_tls_port, inbound).await
+        self.start_stream(&row, tunnel, &open, inbound).await
     }
 
     /// Stores whether the dialer is a site, and returns this cluster's role. This precedes the
@@ -440,7 +440,7 @@ impl PeerStreamHandler {
         &self,
         row: &StoredPeering,
         tunnel: Option<TunnelRole>,
-        at_tls_port: bool,
+        open: &Open,
         inbound: Inbound,
     ) -> Result<FrameStream, Status> {
         let StoredPeering { peering, .. } = row;
@@ -480,7 +480,8 @@ impl PeerStreamHandler {
         pump.link.announce_tunnel(tunnel);
         // A stream through a mesh gateway does not show which ports the peer could reach itself.
         let has_gateways = gateways::advertised_addresses(&self.peerings.replica.store()).is_some();
-        pump.link.set_may_need_grpc_port(!at_tls_port || has_gateways);
+        pump.link.set_may_need_grpc_port(!open.at_tls_port || has_gateways);
+        pump.link.set_follows_addresses(open.follows_addresses);
         self.peerings.tasks.spawn(async move {
             pump.run().await;
         });

@@ -3,10 +3,14 @@
 
 use std::{
     io::{self, ErrorKind},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
-use connector::forward::{ForwardProxy, ProxyError, ProxySettings};
+use connector::{
+    forward::{ForwardProxy, ProxyError, ProxySettings},
+    gateway_report::{Report, ReportReader, ReportRequest},
+};
 use hyper_util::rt::TokioIo;
 use model::{Str, Timestamp, peering::Finding};
 use raft::rt;
@@ -22,8 +26,11 @@ use tonic::{
 use tower::util::{MapRequest, MapResponse};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
-use super::{outbound::attach_to_request, progress::observe_response};
-use crate::links::PeerDial;
+use super::{
+    dial_order::DialAddress, gateways::is_outbound_at, outbound::attach_to_request,
+    progress::observe_response,
+};
+use crate::{links::PeerDial, replica::Replica};
 
 type Observer = fn(http::Response<Body>) -> http::Response<Body>;
 type EncodingChannel = MapRequest<Channel, fn(http::Request<Body>) -> http::Request<Body>>;
@@ -32,17 +39,28 @@ pub(super) type PeerClient = PeerStreamServiceClient<MapResponse<EncodingChannel
 /// TCP connect timeout. Allows for SYN retransmissions after one and three seconds.
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout for connecting to a forward proxy and for its response to `CONNECT`.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a TLS handshake through an outbound-only gateway. It exceeds the gateway's own
+/// timeouts for its proxy and for the peer, so that its report arrives.
+const OUTBOUND_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(16);
+/// Delay before a stream's dialer also tries the next address. All peers of a hub redial together,
+/// so a shorter delay would multiply its handshakes.
+const RACE_DELAY: Duration = Duration::from_secs(1);
 /// Error message for an address that does not respond.
 pub(crate) const TIMEOUT_MESSAGE: &str =
     "timed out; check that the address is reachable from this server";
 /// The last advice in every error at a forward proxy.
-pub(super) const DIRECT_HINT: &str =
+const DIRECT_HINT: &str =
     "to dial all peers directly, set peering.use_https_proxy = false on the servers";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
 /// every 15 s (`peering/T-9` in `tests/inventory/peering.md`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The forward proxy of all peerings, which share the pause after a rejected password.
+pub(super) static FORWARD_PROXY: LazyLock<ProxySettings> = LazyLock::new(ProxySettings::from_env);
 
 /// An address to dial, with the TLS identity expected there.
 #[derive(Clone, Debug)]
@@ -57,18 +75,42 @@ pub(crate) struct DialTarget {
     pub(crate) ca_pems: Vec<String>,
     /// `true` if the address is that of a mesh gateway of this cluster.
     pub(crate) is_local_gateway: bool,
+    /// Set if that gateway is outbound-only.
+    pub(crate) report: Option<ReportRequest>,
     pub(crate) dial: PeerDial,
 }
 
 impl DialTarget {
+    pub(super) fn new(
+        replica: &Replica,
+        to: &DialAddress,
+        server_name: &str,
+        ca_pems: &[String],
+    ) -> Self {
+        let is_outbound = to.is_local_gateway && is_outbound_at(&replica.store(), &to.address);
+        Self {
+            address: to.address.to_string(),
+            server_name: server_name.to_owned(),
+            ca_pems: ca_pems.to_vec(),
+            is_local_gateway: to.is_local_gateway,
+            report: is_outbound.then_some(ReportRequest::Report),
+            dial: replica.options().links.peer_dial.clone(),
+        }
+    }
+
+    /// Makes an outbound-only gateway try a rejected password again.
+    pub(super) fn for_operator(self) -> Self {
+        Self { report: self.report.and(Some(ReportRequest::Retry)), ..self }
+    }
+
     /// Returns the forward proxy to connect through. It is the way out of the local network, so
     /// the local gateways are dialed directly.
-    pub(super) fn proxy(&self) -> Option<ForwardProxy> {
+    fn proxy(&self) -> Option<ForwardProxy> {
         if self.is_local_gateway || self.dial.is_direct() {
             return None;
         }
         let (host, port) = split_host_port(&self.address).ok()?;
-        ProxySettings::from_env().select_unless_loopback(host, port)
+        FORWARD_PROXY.select_unless_loopback(host, port)
     }
 }
 
@@ -81,12 +123,31 @@ pub(crate) struct ConnectError {
     /// `true` if our own deadline elapsed, as opposed to a timeout reported by the operating
     /// system.
     pub(crate) is_deadline_exceeded: bool,
+    /// `true` if a forward proxy has rejected the request, which must then not be repeated.
+    pub(crate) is_rejected: bool,
+    pub(crate) report: Option<Report>,
     text: String,
 }
 
 impl ConnectError {
     fn new(finding: Finding, text: impl Into<String>) -> Self {
-        Self { finding, is_deadline_exceeded: false, text: text.into() }
+        Self {
+            finding,
+            is_deadline_exceeded: false,
+            is_rejected: false,
+            report: None,
+            text: text.into(),
+        }
+    }
+
+    fn at_gateway(address: &str, report: Report) -> Self {
+        let text = format!("the local mesh gateway cannot reach the peer: {report}");
+        let finding = Finding::LocalGatewayFailed { address: address.into(), reason: text.clone() };
+        Self {
+            is_rejected: report.is_rejection(),
+            report: Some(report),
+            ..Self::new(finding, text)
+        }
     }
 
     fn at_proxy(address: &str, proxy: &ForwardProxy, error: &ProxyError) -> Self {
@@ -96,10 +157,33 @@ impl ConnectError {
         let text = format!(
             "the proxy {proxy} in HTTPS_PROXY opened no tunnel ({reason}); {remedy}; {DIRECT_HINT}"
         );
-        Self::new(
-            Finding::ProxyFailed { address: address.into(), proxy: proxy.into(), reason },
-            text,
-        )
+        let finding = Finding::ProxyFailed { address: address.into(), proxy: proxy.into(), reason };
+        let is_rejected = matches!(
+            error,
+            ProxyError::Unauthorized { .. } | ProxyError::Refused { status: 400..500 }
+        );
+        Self { is_rejected, ..Self::new(finding, text) }
+    }
+}
+
+/// Connects to `first`, or to one of the `others` that overtakes it, and then returns its index. A
+/// failure of `first` ends the race, so that the dialer records an error for each address.
+pub(super) async fn connect_fastest(
+    first: &DialTarget,
+    others: &[DialTarget],
+) -> Result<(Option<usize>, PeerClient), ConnectError> {
+    let mut attempts = Vec::new();
+    for (index, target) in others.iter().enumerate() {
+        attempts.push(Box::pin(async move { connect(target).await.map(|it| (Some(index), it)) }));
+    }
+    let overtake = async {
+        rt::sleep(RACE_DELAY).await;
+        connector::race(attempts, RACE_DELAY).await
+    };
+    tokio::select! {
+        biased;
+        result = Box::pin(connect(first)) => result.map(|client| (None, client)),
+        Some(Ok(winner)) = overtake => Ok(winner),
     }
 }
 
@@ -151,7 +235,7 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
         ..ConnectError::new(Finding::ConnectTimeout { address: address.clone() }, TIMEOUT_MESSAGE)
     };
     let tcp: Box<dyn rpc::Io> = if let Some(proxy) = target.proxy() {
-        let tunnel = Box::pin(proxy.connect(TCP_CONNECT_TIMEOUT)).await;
+        let tunnel = Box::pin(proxy.connect(PROXY_TIMEOUT)).await;
         Box::new(tunnel.map_err(|error| ConnectError::at_proxy(&address, &proxy, &error))?)
     } else {
         let deadline = rt::now() + TCP_CONNECT_TIMEOUT;
@@ -166,15 +250,29 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
             Finding::UntrustedCertificate { address: address.clone(), reason: reason.clone() };
         ConnectError::new(finding, reason)
     };
-    let config =
+    let mut config =
         pki::peering_client_config(&target.ca_pems).map_err(|e| untrusted(error_chain(&e)))?;
     let name =
         pki::parse_server_name(&target.server_name).map_err(|e| untrusted(error_chain(&e)))?;
-    let handshake = TlsConnector::from(config).connect(name, tcp);
-    let tls = rt::timeout_at(rt::now() + TLS_HANDSHAKE_TIMEOUT, handshake)
-        .await
-        .map_err(|_| timed_out())?;
-    let tls = tls.map_err(|error| tls_error(&address, &error))?;
+    let mut limit = TLS_HANDSHAKE_TIMEOUT;
+    if let Some(request) = target.report {
+        Arc::make_mut(&mut config).alpn_protocols.push(request.protocol().to_vec());
+        limit = OUTBOUND_HANDSHAKE_TIMEOUT;
+    }
+    let handshake =
+        TlsConnector::from(config).connect(name, ReportReader::new(tcp)).into_fallible();
+    let tls = rt::timeout_at(rt::now() + limit, handshake).await.map_err(|_| {
+        // Behind a proxy or a gateway, the peer need not be reachable from this server.
+        if target.report.is_none() && target.proxy().is_none() {
+            return timed_out();
+        }
+        let text = "the TLS handshake timed out; check that nothing on the way is frozen or drops large packets (MTU)";
+        ConnectError::new(Finding::ConnectTimeout { address: address.clone() }, text)
+    })?;
+    let tls = tls.map_err(|(error, stream)| match target.report.and_then(|_| stream.report()) {
+        Some(report) => ConnectError::at_gateway(&address, report),
+        None => tls_error(&address, &error),
+    })?;
     Ok(PeerTransport { stream: Box::new(tls), is_tls: true })
 }
 
@@ -239,6 +337,13 @@ fn tls_error(address: &Str, error: &io::Error) -> ConnectError {
         Finding::PeerStarting { .. } => {
             "the peer is still starting and has no certificate yet".to_owned()
         }
+        // The local time is omitted, because the dialer logs each new text as a warning.
+        Finding::ClockSkew { not_before, .. } => format!(
+            "invalid peer certificate: certificate not valid yet; it starts at {not_before}, so this server's clock is behind or the peer's is ahead; compare them with timedatectl"
+        ),
+        Finding::CertificateExpired { not_after, .. } => format!(
+            "invalid peer certificate: certificate expired at {not_after}; compare both clusters' clocks with timedatectl, and run consul doctor at the peer"
+        ),
         _ => reason,
     };
     ConnectError::new(finding, text)
@@ -276,6 +381,18 @@ impl AsyncWrite for PeerTransport {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn certificate_from_the_future_blames_the_clocks() {
+        let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let problem = CertificateError::NotValidYetContext {
+            time: at(1_799_999_820),
+            not_before: at(1_800_000_000),
+        };
+        let error = io::Error::other(rustls::Error::InvalidCertificate(problem));
+        let text = tls_error(&"gateway:8443".into(), &error).to_string();
+        assert!(text.contains("2027-01-15T08:00:00") && text.contains("clock is behind"), "{text}");
+    }
 
     /// Covers peering/T-9 in `tests/inventory/peering.md`: Consul closes connections that ping
     /// too often.

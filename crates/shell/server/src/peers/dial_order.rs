@@ -9,6 +9,8 @@ use super::gateways;
 
 /// Maximum number of consecutive attempts at one gateway that end at a follower of the peer.
 const MAX_FOLLOWER_RETRIES: usize = 16;
+/// Maximum number of addresses that race against the current one.
+const MAX_ALTERNATIVES: usize = 4;
 
 /// An address to dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +38,9 @@ pub(super) fn dial_order_of(store: &Store, row: &StoredPeering) -> Vec<DialAddre
 pub(super) struct DialCursor {
     position: usize,
     follower_retries: usize,
+    /// `true` if a server has rejected the stream since it was last stable. That server could win
+    /// every race, so the addresses then take turns.
+    was_rejected: bool,
 }
 
 impl DialCursor {
@@ -43,9 +48,31 @@ impl DialCursor {
         order.get(self.position.checked_rem(order.len())?).cloned()
     }
 
+    /// Returns the addresses that may overtake the current one. A direct address never overtakes a
+    /// gateway, because it is only a fallback.
+    pub(super) fn alternatives(&self, order: &[DialAddress]) -> Vec<DialAddress> {
+        let Some(current) = self.current(order).filter(|_| !self.was_rejected) else {
+            return Vec::new();
+        };
+        let later =
+            order.iter().cycle().skip(self.position % order.len() + 1).take(order.len() - 1);
+        later
+            .filter(|it| it.is_local_gateway == current.is_local_gateway)
+            .take(MAX_ALTERNATIVES)
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn move_to(&mut self, order: &[DialAddress], address: &DialAddress) {
+        if self.current(order).as_ref() != Some(address) {
+            self.position = order.iter().position(|it| it == address).unwrap_or(self.position);
+        }
+    }
+
     /// Moves on after an attempt that ended with `code`. `was_stable` is `true` if its stream had
     /// been open for some time.
     pub(super) fn advance(&mut self, order: &[DialAddress], code: Code, was_stable: bool) {
+        self.was_rejected = !was_stable && (self.was_rejected || code == Code::FailedPrecondition);
         let is_gateway = self.current(order).is_some_and(|it| it.is_local_gateway);
         // A gateway balances over the peer's servers, and Consul's followers reject streams.
         if is_gateway
@@ -65,6 +92,21 @@ impl DialCursor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn addresses_of_one_kind_race_until_a_follower_wins() {
+        let order =
+            [("gateway", true), ("a", false), ("b", false)].map(|(address, is_local_gateway)| {
+                DialAddress { address: address.into(), is_local_gateway }
+            });
+        let mut cursor = DialCursor::default();
+        assert!(cursor.alternatives(&order).is_empty());
+        cursor.move_to(&order, &order[2]);
+        assert_eq!(cursor.alternatives(&order), order[1..2]);
+        cursor.move_to(&order, &order[1]);
+        cursor.advance(&order, Code::FailedPrecondition, false);
+        assert!(cursor.alternatives(&order).is_empty());
+    }
 
     #[test]
     fn leaves_a_gateway_only_when_it_fails() {

@@ -37,7 +37,7 @@ const FIRST_DIAL_DELAY: Duration = Duration::from_millis(100);
 /// Delay before dialing the next address after a server was unreachable.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(100);
 
-/// Combined timeout for the connection, the handshake and the acceptor's first response.
+/// Timeout for the acceptor's first response, once connected.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Stream lifetime after which the backoff is reset.
 const MIN_STABLE_DURATION: Duration = Duration::from_secs(10);
@@ -51,6 +51,8 @@ pub(super) struct DialConfig {
     peer_name: PeerName,
     partition: Str,
     addresses: Vec<Str>,
+    /// `false` if the token has fixed the addresses.
+    follows_addresses: bool,
     /// `true` if a local mesh gateway can forward the connection.
     is_routable: bool,
     /// `true` if the peer has several servers, which may share one address behind a load balancer.
@@ -105,6 +107,7 @@ impl DialConfig {
             peer_name: peering.name.clone(),
             partition: peering.partition.clone(),
             addresses: row.dial_addresses().to_vec(),
+            follows_addresses: row.manual_addresses.is_empty(),
             is_routable: row.gateway_route().is_some(),
             may_reach_other_servers: row.dial_addresses().len() > 1
                 || peering.peer_server_addresses.len() > 1,
@@ -187,8 +190,7 @@ pub(super) async fn dial_loop(
                 cursor = DialCursor::default();
             }
         }
-        let Some(target) = cursor.current(&order) else { return };
-        let address = target.address.clone();
+        let Some(mut target) = cursor.current(&order) else { return };
         if target.is_local_gateway && former_route.is_none() && candidates != dial.addresses {
             former_route =
                 Box::pin(fallback::route(peerings, &dial.server_name, &candidates)).await;
@@ -196,9 +198,15 @@ pub(super) async fn dial_loop(
         // Only opening the stream is cancellable. Once the import epoch is proposed, the proposal
         // can commit even if its caller is dropped, and it would then make a newer stream's epoch
         // stale.
-        let Some(open_result) = open_with_timeout(peerings, &dial, &target, stop).await else {
-            return;
+        let others = cursor.alternatives(&order);
+        // Boxed, so that the handshake's state is freed once the stream runs.
+        let open_result = tokio::select! {
+            result = Box::pin(open_stream(peerings, &dial, &mut target, &others)) => result,
+            () = peerings.tasks.stopping() => return,
+            () = stop.cancelled() => return,
         };
+        cursor.move_to(&order, &target);
+        let address = target.address.clone();
         let (started, is_open) = (rt::now(), open_result.is_ok());
         let end = match open_result {
             Ok(open_result) => {
@@ -318,29 +326,6 @@ async fn wait_to_dial(
     }
 }
 
-/// Opens the stream with a timeout. Returns `None` if cancelled.
-async fn open_with_timeout(
-    peerings: &PeeringManager,
-    dial: &DialConfig,
-    target: &DialAddress,
-    stop: &CancellationToken,
-) -> Option<Result<OpenStream, AttemptError>> {
-    // Boxed, so that the handshake's state is freed once the stream runs.
-    let opening = Box::pin(open_stream(peerings, dial, target));
-    let opening = rt::timeout_at(rt::now() + OPEN_TIMEOUT, opening);
-    let open_result = tokio::select! {
-        open_result = opening => open_result,
-        () = peerings.tasks.stopping() => return None,
-        () = stop.cancelled() => return None,
-    };
-    Some(open_result.unwrap_or_else(|_| {
-        Err(AttemptError {
-            status: Status::deadline_exceeded("timed out waiting for the peer"),
-            finding: Finding::ConnectTimeout { address: target.address.clone() },
-        })
-    }))
-}
-
 fn is_transport_error(code: Code) -> bool {
     matches!(code, Code::Unavailable | Code::DeadlineExceeded | Code::Unknown)
 }
@@ -369,24 +354,32 @@ async fn on_stream_done(peerings: &PeeringManager, dial: &DialConfig, peer_notif
     }
 }
 
-/// Connects and opens the stream. Returns once the acceptor has accepted it.
+/// Connects and opens the stream. Returns once the acceptor has accepted it. If one of the `others`
+/// connects first, it replaces `target`.
 async fn open_stream(
     peerings: &PeeringManager,
     dial: &DialConfig,
-    DialAddress { address, is_local_gateway }: &DialAddress,
+    target: &mut DialAddress,
+    others: &[DialAddress],
 ) -> Result<OpenStream, AttemptError> {
-    let target = DialTarget {
-        address: address.to_string(),
-        server_name: dial.server_name.to_string(),
-        ca_pems: dial.ca_pems.clone(),
-        is_local_gateway: *is_local_gateway,
-        dial: peerings.replica.options().links.peer_dial.clone(),
-    };
-    let client = channel::connect(&target).await.map_err(|error| AttemptError {
+    let to =
+        |it: &DialAddress| DialTarget::new(&peerings.replica, it, &dial.server_name, &dial.ca_pems);
+    let alternatives: Vec<DialTarget> = others.iter().map(to).collect();
+    let connected = channel::connect_fastest(&to(target), &alternatives).await;
+    let (winner, client) = connected.map_err(|error| AttemptError {
         status: Status::unavailable(error.to_string()),
         finding: error.finding,
     })?;
-    let open_result = open_stream_on_client(peerings, client, dial).await;
+    if let Some(winner) = winner.and_then(|index| others.get(index)) {
+        target.clone_from(winner);
+    }
+    let address = &target.address;
+    let opening = Box::pin(open_stream_on_client(peerings, client, dial));
+    let open_result =
+        rt::timeout_at(rt::now() + OPEN_TIMEOUT, opening).await.map_err(|_| AttemptError {
+            status: Status::deadline_exceeded("timed out waiting for the peer"),
+            finding: Finding::ConnectTimeout { address: address.clone() },
+        })?;
     open_result.map_err(|status| AttemptError::from_status(address, status))
 }
 
@@ -417,6 +410,9 @@ async fn open_stream_on_client(
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
     let mut open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
+    if let Some(Payload::Open(open)) = &mut open.payload {
+        open.follows_addresses = dial.follows_addresses;
+    }
     if let Some(Payload::Open(open)) = &mut open.payload
         && let Some(id) = peerings.replica.consensus().identity().cluster_id
     {

@@ -8,7 +8,7 @@ use model::{
     tenancy::ALL_PARTITIONS,
 };
 use raft::rt;
-use state::{Command, Reader, TableId, query::PeeringTermsList};
+use state::{Command, Reader, TableId, peer_groups, query::PeeringTermsList};
 
 use super::PeeringManager;
 use crate::{replica::Replica, tasks::Term};
@@ -77,7 +77,20 @@ fn warn(peerings: &PeeringManager, warned: &mut BTreeSet<(Str, &'static str)>) {
     let reader = Reader::new(&store);
     for row in store.all_peerings().iter().filter(|row| row.peering.state.is_live()) {
         let model::Peering { id, partition, name, .. } = &row.peering;
-        let own = reader.peering_terms(partition, name).map(|terms| terms.period().status(now));
+        if let Some(terms) = peer_groups::group_terms(&reader, partition, name)
+            && let PeriodStatus::EndsSoon(end) = terms.period().status(now)
+            && warned.insert((format!("{partition}/{}", terms.name).into(), "group's end"))
+        {
+            let group = &terms.name;
+            failures::notice!(
+                warn,
+                %partition,
+                "the peerings of {group} end at {end}; to extend them, run `consul peering terms \
+                 set -name {group} -ends DATE -partition {partition}`"
+            );
+        }
+        let own = peer_groups::own_terms(&reader, partition, name);
+        let own = own.map(|terms| terms.period().status(now));
         if let Some(PeriodStatus::EndsSoon(end)) = own
             && warned.insert((id.clone(), "own end"))
         {

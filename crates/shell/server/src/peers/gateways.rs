@@ -3,7 +3,7 @@
 
 use model::{
     CheckServiceNode, CheckStatus, Str,
-    peering::{Finding, is_outbound_only},
+    peering::{Finding, announced_address, is_outbound_only},
     tenancy::DEFAULT,
 };
 use state::{Reader, Store};
@@ -47,8 +47,9 @@ fn control_plane_gateways(store: &Store) -> Option<Vec<CheckServiceNode>> {
     reader.peers_through_gateways().then(|| reader.mesh_gateways(DEFAULT))
 }
 
-/// Returns the sorted WAN addresses that peers dial in place of the servers, or `None` if they dial
-/// the servers. Health is ignored, because a disconnected peer would never learn of a recovery.
+/// Returns the sorted WAN and announced addresses that peers dial in place of the servers, or
+/// `None` if they dial the servers. Health is ignored, because a disconnected peer would never
+/// learn of a recovery.
 pub(super) fn advertised_addresses(store: &Store) -> Option<Vec<String>> {
     let mut gateways = control_plane_gateways(store)?;
     // A site keeps its addresses here, so that its gateways do not count as missing. It only dials,
@@ -57,6 +58,8 @@ pub(super) fn advertised_addresses(store: &Store) -> Option<Vec<String>> {
         gateways.retain(|gateway| !is_outbound_only(&gateway.service));
     }
     let mut addresses: Vec<String> = gateways.iter().filter_map(wan_address).collect();
+    let announced = gateways.iter().filter_map(|gateway| announced_address(&gateway.service));
+    addresses.extend(announced.map(str::to_owned));
     addresses.sort();
     addresses.dedup();
     (!addresses.is_empty()).then_some(addresses)
@@ -66,7 +69,10 @@ pub(super) fn advertised_addresses(store: &Store) -> Option<Vec<String>> {
 /// the servers peer through gateways.
 pub(super) fn local_addresses(store: &Store) -> Vec<Str> {
     let mut gateways = control_plane_gateways(store).unwrap_or_default();
-    gateways.sort_by_key(|gateway| gateway.status() >= CheckStatus::Critical);
+    // Only an outbound-only gateway has the forward proxy that the way to a hub may need.
+    gateways.sort_by_key(|gateway| {
+        (gateway.status() >= CheckStatus::Critical, !is_outbound_only(&gateway.service))
+    });
     gateways.iter().filter_map(lan_address).map(Str::from).collect()
 }
 
@@ -74,6 +80,13 @@ pub(super) fn local_addresses(store: &Store) -> Vec<Str> {
 /// cluster's firewall and forward proxy are set up for its gateways alone.
 pub(super) fn are_only_route(store: &Store) -> bool {
     state::exports::is_outbound_only(&Reader::new(store), DEFAULT)
+}
+
+/// Returns `true` if this one of the [`local_addresses`] belongs to an outbound-only gateway.
+pub(super) fn is_outbound_at(store: &Store, address: &str) -> bool {
+    control_plane_gateways(store).unwrap_or_default().iter().any(|gateway| {
+        is_outbound_only(&gateway.service) && lan_address(gateway).as_deref() == Some(address)
+    })
 }
 
 /// Attributes a transport failure at a local gateway's address to that gateway, since the peer's

@@ -63,6 +63,10 @@ impl StreamOverlay {
                 stream_status(stream, row.peering.state.is_live(), &allowed);
         }
         if let Some(live) = &mut row.live {
+            if let Some(link) = stream.as_ref().and_then(|it| it.view.record.link.as_ref()) {
+                live.confirmed_addresses.clone_from(&link.confirmed_addresses);
+                live.follows_addresses = link.follows_addresses;
+            }
             live.import_quota.get_or_insert_with(|| Box::new(self.stored_quota(&row.peering)));
         }
         // Fall back to the imported services in the store. The stream lists none before the peer
@@ -75,9 +79,14 @@ impl StreamOverlay {
 
     fn with_terms(&self, mut row: StoredPeering) -> StoredPeering {
         let Peering { partition, name, state, .. } = &row.peering;
-        let terms = Reader::new(&self.replica.store()).peering_terms(partition, name);
-        if terms.is_some() && state.is_live() {
-            row.live.get_or_insert_default().terms = terms;
+        let store = self.replica.store();
+        let reader = Reader::new(&store);
+        let terms = reader.peering_terms(partition, name);
+        let member_terms = troubleshoot::groups::member_terms(&reader, partition, name);
+        if (terms.is_some() || member_terms.is_some()) && state.is_live() {
+            let live = row.live.get_or_insert_default();
+            live.terms = terms;
+            live.member_terms = member_terms;
         }
         row
     }
@@ -278,8 +287,11 @@ fn live_status(
         import_quota: None,
         export_quota: None,
         terms: None,
+        member_terms: None,
         peer_period: link.map(|link| link.peer_period).unwrap_or_default(),
         peer_rejects_tunnel: false,
+        confirmed_addresses: Vec::new(),
+        follows_addresses: false,
         tunnel: None,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use connector::gateway_report::Report;
 use futures_util::future::join_all;
 use model::{
     Str,
@@ -128,20 +129,41 @@ pub(super) async fn wait_for_gateway(peerings: &PeeringManager, id: &Str) {
     }
 }
 
+/// Lets this server and each outbound-only gateway try a rejected proxy password once more. Returns
+/// the proxies' rejections if one is of a password, or if they leave no route to dial.
+pub(super) async fn retry_passwords(peerings: &PeeringManager, row: &StoredPeering) -> Vec<String> {
+    channel::FORWARD_PROXY.resume();
+    let mut gateways = targets(peerings, row, &dial_order_of(&peerings.replica.store(), row));
+    let routes = gateways.len();
+    gateways.retain(|target| target.report.is_some());
+    let attempts = gateways.into_iter().map(|gateway| async move {
+        let gateway = gateway.for_operator();
+        let error = channel::connect_transport(&gateway).await.err()?;
+        error.is_rejected.then_some((gateway.address, error))
+    });
+    let mut rejections: Vec<_> = join_all(attempts).await.into_iter().flatten().collect();
+    if rejections.len() < routes {
+        rejections.retain(|(_, error)| matches!(error.report, Some(Report::WrongPassword(_))));
+    }
+    rejections.iter().map(|(address, error)| format!("{address}: {error}")).collect()
+}
+
+fn targets(
+    peerings: &PeeringManager,
+    row: &StoredPeering,
+    addresses: &[DialAddress],
+) -> Vec<DialTarget> {
+    let name = &row.peering.peer_server_name;
+    let roots = &row.peering.peer_ca_pems;
+    addresses.iter().map(|to| DialTarget::new(&peerings.replica, to, name, roots)).collect()
+}
+
 async fn probe(
     peerings: &PeeringManager,
     row: &StoredPeering,
     addresses: &[DialAddress],
 ) -> Vec<Finding> {
-    let peering = &row.peering;
-    let target = |dialed: &DialAddress| DialTarget {
-        address: dialed.address.to_string(),
-        server_name: peering.peer_server_name.to_string(),
-        ca_pems: peering.peer_ca_pems.clone(),
-        is_local_gateway: dialed.is_local_gateway,
-        dial: peerings.replica.options().links.peer_dial.clone(),
-    };
-    let targets: Vec<DialTarget> = addresses.iter().map(target).collect();
+    let targets = targets(peerings, row, addresses);
     let reached = join_all(targets.iter().map(channel::connect_transport)).await;
     let mut findings = Vec::new();
     for (attempt, dialed) in reached.into_iter().zip(addresses) {

@@ -23,7 +23,8 @@ use crate::{
 };
 
 /// Tables whose changes wake this task.
-const WATCHED_TABLES: [TableId; 6] = [
+const WATCHED_TABLES: [TableId; 7] = [
+    TableId::PeerGroups,
     TableId::PeeringTerms,
     TableId::Peerings,
     TableId::PeeringsById,
@@ -54,9 +55,7 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
         while let Some(change) = change.take().or_else(|| changes.try_next()) {
             match change {
                 Change::Batch(batch) => {
-                    ids.extend(
-                        batch.touched.iter().filter_map(|row| touched_id(&batch.store, row)),
-                    );
+                    ids.extend(batch.touched.iter().flat_map(|row| touched_ids(&batch.store, row)));
                 }
                 Change::Rescan => {
                     ids.extend(stored_ids(&peerings.replica.store()));
@@ -106,19 +105,21 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     }
 }
 
-/// Returns the ID of the peering that a changed row belongs to. The `Peerings` row of a removed
-/// peering yields `None`, but the same commit also touches its row in `PeeringsById`.
-fn touched_id(store: &Store, row: &Touched) -> Option<Str> {
-    match row.table {
-        TableId::PeeringsById | TableId::Secrets | TableId::Farewells => {
-            row.key.parts().pop().map(Str::from)
+/// Returns the IDs of the peerings that a changed row applies to. The `Peerings` row of a removed
+/// peering yields none, but the same commit also touches its row in `PeeringsById`.
+fn touched_ids(store: &Store, row: &Touched) -> Vec<Str> {
+    match (row.table, row.key.parts().as_slice()) {
+        (TableId::PeeringsById | TableId::Secrets | TableId::Farewells, [.., id]) => {
+            vec![id.as_str().into()]
         }
-        TableId::Peerings | TableId::PeeringTerms => {
-            let [partition, name] = <[String; 2]>::try_from(row.key.parts()).ok()?;
-            let query = query::PeeringGet { partition: partition.into(), name: name.into() };
-            store.query(&query).map(|row| row.peering.id.clone())
+        (TableId::Peerings | TableId::PeeringTerms | TableId::PeerGroups, [partition, name]) => {
+            let reader = state::Reader::new(store);
+            let names = state::peer_groups::expand(&reader, partition, &name.as_str().into());
+            let get = |name| query::PeeringGet { partition: partition.as_str().into(), name };
+            let rows = names.into_iter().filter_map(|name| store.query(&get(name)));
+            rows.map(|row| row.peering.id.clone()).collect()
         }
-        _ => None,
+        _ => Vec::new(),
     }
 }
 

@@ -185,6 +185,7 @@ rpc_queries! {
     AllImportedInstances: query::AllImportedInstances,
     PeeringGet: query::PeeringGet,
     PeeringList: query::PeeringList,
+    PeerGroupGet: query::PeerGroupGet,
     PeeringTermsGet: query::PeeringTermsGet,
     PeeringTermsList: query::PeeringTermsList,
     PeerState: query::PeerState,
@@ -280,6 +281,11 @@ impl QueryRequest {
         if matches!(self, Self::PeeringTermsGet(_) | Self::PeeringTermsList(_)) {
             let text =
                 "a server has no peering terms; upgrade all servers to Proconsul 0.5.0 or later";
+            return Some(RpcError::InvalidRequest(text.to_owned()));
+        }
+        if matches!(self, Self::PeerGroupGet(_)) {
+            let text =
+                "a server has no peer groups; upgrade all servers to Proconsul 0.6.0 or later";
             return Some(RpcError::InvalidRequest(text.to_owned()));
         }
         let feature = match self {

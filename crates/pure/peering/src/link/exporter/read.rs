@@ -78,6 +78,8 @@ impl Exporter {
             ResourceKey::TrustBundle => trust_bundle_payload(id, source, self.removals.current()),
             ResourceKey::ServerAddresses => {
                 let message = PeeringServerAddresses { addresses: source.server_addresses() };
+                self.offered_addresses =
+                    message.addresses.iter().map(|it| it.as_str().into()).collect();
                 (!message.addresses.is_empty())
                     .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
             }

@@ -213,6 +213,10 @@ impl Exporter {
     ) {
         status.too_large.remove(resource_id(&key).as_str());
         self.resend_newer_than(&key);
+        if key == ResourceKey::ServerAddresses {
+            // Until its ACK arrives, the peer may have either version.
+            self.confirmed_addresses.retain(|it| self.offered_addresses.contains(it));
+        }
         if key == ResourceKey::TrustBundle {
             self.removals.on_sent();
         }

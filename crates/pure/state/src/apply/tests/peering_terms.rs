@@ -107,6 +107,7 @@ fn a_token_expires_by_the_wall_clock_and_its_successor_does_not() {
         peering: peering("east", "id"),
         establishment: secret("token"),
         expires_at: Some(end),
+        group: None,
     };
     assert_eq!(generate.since(), crate::TERMS_VERSION);
     let mut issued = Store::default();
@@ -123,4 +124,24 @@ fn a_token_expires_by_the_wall_clock_and_its_successor_does_not() {
     assert_eq!(apply_at(&mut store, END_MILLIS, exchange("token")), expired);
     generate_token(&mut store, "east", "id", "next");
     assert_eq!(apply_at(&mut store, END_MILLIS, exchange("next")), Reply::Done);
+}
+
+#[test]
+fn the_exports_of_one_member_read_no_other_member() {
+    let work = |members: usize| {
+        let mut store = Store::default();
+        apply(&mut store, export_in(&Tenancy::default(), "web", "default", "group:all"));
+        for name in (0..members).map(|number| format!("peer-{number}")) {
+            generate_token(&mut store, &name, &name, "token");
+            let group = Some("all".into());
+            let name = name.as_str().into();
+            apply(&mut store, Command::PeerGroupPut { partition: "default".into(), name, group });
+        }
+        let reader = Reader::new(&store);
+        let listed = query::ExportedToPeer { partition: "default".into(), peer: "peer-0".into() };
+        assert_eq!(reader.query_unfiltered(&listed).len(), 1);
+        let patterns = reader.exports("default").consumers_by_pattern();
+        (patterns, reader.finish().1.len())
+    };
+    assert_eq!(work(50), work(1));
 }

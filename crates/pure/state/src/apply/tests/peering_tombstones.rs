@@ -21,7 +21,7 @@ fn establish_dialer(name: &str, id: &str, peer_id: &str) -> Command {
     row.peering.peer_id = peer_id.into();
     row.peering.peer_ca_pems = vec!["PEM\n".into()];
     row.peering.peer_server_addresses = vec!["192.0.2.1:8503".into()];
-    Command::PeeringEstablish { peering: row, active: secret("stream") }
+    Command::PeeringEstablish { peering: row, active: secret("stream"), group: None }
 }
 
 fn clean_up(store: &mut Store, id: &str) {

@@ -104,7 +104,10 @@ fn reversed_resumption_lifts_no_restored_suspension() {
     let mut row = peering("east", "east");
     row.peering.partition = "team".into();
     let establishment = secret("token");
-    apply(&mut store, Command::PeeringGenerate { peering: row, establishment, expires_at: None });
+    apply(
+        &mut store,
+        Command::PeeringGenerate { peering: row, establishment, expires_at: None, group: None },
+    );
     let [archive, ..] = [true, false, true].map(|suspended| {
         let terms = PeeringTerms { suspended, ..PeeringTerms::new("team".into(), "east".into()) };
         apply(&mut store, Command::PeeringTermsPut { terms, cas: None });

@@ -188,8 +188,12 @@ fn partition_deletion_waits_for_its_peerings() {
     apply(&mut store, register_in(&at, "n", "web", "w", "passing"));
     let mut row = peering("beta", "id-1");
     row.peering.partition = "team".into();
-    let generate =
-        Command::PeeringGenerate { peering: row, establishment: secret("token"), expires_at: None };
+    let generate = Command::PeeringGenerate {
+        peering: row,
+        establishment: secret("token"),
+        expires_at: None,
+        group: None,
+    };
     assert_eq!(apply(&mut store, generate).reply, Reply::Done);
     apply(&mut store, Command::PartitionDelete { name: "team".into() });
     let cleanup = || Command::TenancyCleanup { partition: "team".into(), namespace: None };

@@ -140,13 +140,13 @@ fn deleted_peering_leaves_no_tunnel() {
 }
 
 #[test]
-fn dialer_is_a_site_from_its_last_inbound_gateway_until_it_has_one_again() {
+fn dialer_is_a_site_from_its_last_inbound_gateway_until_it_has_only_those() {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     for (name, tunnel) in [("hub", None), ("one-way", Some(TunnelRole::OneWay))] {
         let manual_addresses = vec!["hub:443".into()];
         let peering = StoredPeering { manual_addresses, tunnel, ..peering(name, name) };
-        apply(&mut store, Command::PeeringEstablish { peering, active: secret("s") });
+        apply(&mut store, Command::PeeringEstablish { peering, active: secret("s"), group: None });
     }
     for (command, is_site) in [
         (gateway("a", "passing", false), false),
@@ -158,5 +158,21 @@ fn dialer_is_a_site_from_its_last_inbound_gateway_until_it_has_one_again() {
         apply(&mut store, command.clone());
         assert_eq!(store.peering_by_id("hub").unwrap().dials_tunnel(), is_site, "{command:?}");
         assert!(!store.peering_by_id("one-way").unwrap().admits_calls());
+    }
+}
+
+#[test]
+fn site_keeps_its_tunnels_beside_an_inbound_gateway_from_version_10() {
+    for (version, is_site) in [(9, false), (10, true)] {
+        let mut store = Store::default();
+        apply(&mut store, Command::RaiseApplyVersion { version });
+        let manual_addresses = vec!["hub:443".into()];
+        let peering = StoredPeering { manual_addresses, ..peering("hub", "hub") };
+        apply(&mut store, Command::PeeringEstablish { peering, active: secret("s"), group: None });
+        apply(&mut store, gateway("a", "passing", true));
+        apply(&mut store, gateway("b", "passing", false));
+        assert_eq!(store.peering_by_id("hub").unwrap().dials_tunnel(), is_site);
+        apply(&mut store, deregister("a"));
+        assert!(!store.peering_by_id("hub").unwrap().dials_tunnel());
     }
 }

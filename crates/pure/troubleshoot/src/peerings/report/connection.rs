@@ -148,8 +148,9 @@ pub(in crate::peerings) fn render_finding(
         Finding::LocalGatewayFailed { address, reason } => render_gateway_failure(address, reason, context),
         Finding::ProxyFailed { address, proxy, reason } => {
             Report::new(format!("the proxy {proxy} opens no tunnel to {address} ({reason})"))
-                .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 407 means wrong or missing credentials,")
-                .with_detail("403 that the proxy forbids the address or port, and 502 to 504 that it cannot reach the peer.")
+                .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 401 or 407 means wrong or missing credentials,")
+                .with_detail("403 that the proxy forbids the address or port, and 500 or 502 to 504 that it cannot reach the peer.")
+                .with_detail("A rejected password pauses dialing for minutes; `consul peering retry` tries it once more.")
                 .with_detail("To connect directly, set peering.use_https_proxy = false on the servers, or add the address to NO_PROXY, and restart them.")
         }
         Finding::NoMeshGateway => Report::default().with_detail(format!("Warning: {NO_GATEWAY_WARNING}.")),

@@ -117,6 +117,17 @@ fn site_with_a_tunnel_is_healthy_unless_that_keeps_failing() {
 }
 
 #[test]
+fn site_names_its_full_uplink() {
+    let mut site = Fixture::site(2, None);
+    site.leader.status.as_mut().unwrap().tunnels[0].full_send_rate = Some(600_000);
+    let diagnosis = site.connected("cluster-a");
+    assert_eq!(codes(&diagnosis), ["tunnel.link-full"]);
+    assert_eq!(status(&diagnosis), Status::Warning);
+    let expected = "the uplink to cluster-a is full: the tunnels carry 4.8 Mbit/s";
+    assert!(format!("{diagnosis:?}").contains(expected), "{diagnosis:?}");
+}
+
+#[test]
 fn site_is_healthy_after_an_outage_of_its_proxy() {
     let at = NOW_MS / 1_000;
     for (is_resolved, expected) in [(true, Status::Ok), (false, Status::Warning)] {
@@ -280,4 +291,68 @@ fn expired_token_is_not_awaited() {
             fixture.diagnose("cluster-b", PeeringState::Pending, ConnectionProbe::AwaitingDialer);
         assert_eq!(codes(&diagnosis)[0], expected);
     }
+}
+
+#[test]
+fn remedies_name_the_group_only_for_inherited_terms() {
+    let mut hub = Fixture::upgraded();
+    hub.apply(
+        &json!({"PeerGroupPut": {"partition": "default", "name": "cluster-b", "group": "g"}}),
+    );
+    assert_eq!(codes(&hub.connected("cluster-b")), ["peering.group-unused"]);
+    hub.set_terms("group:g", json!({"Imports": ["api"]}));
+    let diagnosis = hub.connected("cluster-b");
+    assert!(diagnosis.details.concat().contains("Imports: api (from group:g)"), "{diagnosis:?}");
+
+    for (own, shared) in [(true, false), (false, true), (true, true)] {
+        hub.set_terms("cluster-b", json!({"Suspended": own}));
+        hub.set_terms("group:g", json!({"Suspended": shared, "Imports": []}));
+        let commands = suggested_commands(&hub.connected("cluster-b")).concat();
+        assert_eq!(
+            commands.contains("resume -partition default -name cluster-b"),
+            own,
+            "{commands}"
+        );
+        assert_eq!(
+            commands.contains("resume -partition default -name group:g"),
+            shared,
+            "{commands}"
+        );
+    }
+    let ends = |days: u64| json!({"EndsAt": Timestamp::from_millis(NOW_MS + days * DAY_MS)});
+    hub.set_terms("group:g", ends(2));
+    for (days, is_inherited) in [(1, false), (3, true)] {
+        hub.set_terms("cluster-b", ends(days));
+        let details = hub.connected("cluster-b").details.concat();
+        assert_eq!(details.contains(" -name group:g"), is_inherited, "{details}");
+    }
+}
+
+#[test]
+fn group_without_members_is_a_warning_and_no_unknown_peer() {
+    let mut hub = Fixture::upgraded();
+    hub.set_terms("group:a", json!({"Imports": []}));
+    hub.export_to("group:b", &[("default", "web")]);
+    let empty =
+        |hub: &Fixture| Vec::from_iter(crate::groups::without_members(&hub.store, "default"));
+    assert_eq!(empty(&hub).join(" "), "group:a group:b");
+    let diagnosis = diagnose_unknown_peer(&hub.store, &"default".into(), &"group:b".into(), &[]);
+    assert_eq!(codes(&diagnosis), ["peering.group-empty"]);
+    assert_eq!(status(&diagnosis), Status::Warning);
+    hub.apply(
+        &json!({"PeerGroupPut": {"partition": "default", "name": "cluster-b", "group": "b"}}),
+    );
+    assert_eq!(empty(&hub).join(" "), "group:a");
+}
+
+#[test]
+fn group_is_as_unhealthy_as_its_worst_member() {
+    let hub = Fixture::upgraded();
+    let silent = hub.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Unresponsive);
+    let members = vec![hub.connected("cluster-a"), silent];
+    let group = diagnose_group(&"default".into(), &"group:g".into(), members);
+    assert_eq!((group.verdict, &*group.summary), (Verdict::Impaired, "2 members, 1 with findings"));
+    assert!(group.details[0].starts_with("cluster-b"), "{group:?}");
+    let empty = diagnose_group(&"default".into(), &"group:typo".into(), Vec::new());
+    assert_eq!(empty.verdict, Verdict::Missing);
 }

@@ -107,7 +107,7 @@ macro_rules! table {
             PeeringQuotaUnknown "peering.quota-unknown" Unknown, "An import quota may reject the instances.", remedies::RAISE_QUOTA;
             PeeringThrottled "peering.throttled" Warning, "An import quota delays updates.", remedies::RAISE_QUOTA;
             PeeringHidden "peering.hidden" Unknown, "ACLs hide the peering.", remedies::GRANT;
-            LocalGatewayUnhealthy "local-gateway.unhealthy" Broken, "No mesh gateway is healthy in this cluster.", "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy -gateway=mesh`, or set the mesh gateway mode to \"remote\".";
+            LocalGatewayUnhealthy "local-gateway.unhealthy" Broken, "No mesh gateway is healthy in this cluster.", "Repeat the `consul cluster init` or `join` that set one up, start one with `consul connect proxy -gateway=mesh`, or set the mesh gateway mode to \"remote\".";
             LocalGatewayCannotReach "local-gateway.cannot-reach" Broken | Warning | Unknown, "The local mesh gateway cannot connect to the peer.", "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must correct the `-wan-address` of its gateway.";
             LocalGatewayNotForwarded "local-gateway.not-forwarded" Broken | Warning | Unknown, "The local mesh gateway does not forward the calls.", "Give its token `service:read` on all services and `node:read` on all nodes.";
             ReachTimeout "reach.timeout" Broken | Unknown, "The port of the destination's sidecar or gateway does not respond.", remedies::OPEN_PORT;
@@ -335,7 +335,7 @@ macro_rules! table {
             SettingsAclsDisabled "settings.acls-disabled" Warning, "A server's data has ACL tokens, but ACLs are disabled.", "Any client can read and change what they protected. Restore the acl block of its configuration, and restart it.";
         }
         "Catalog and mesh" {
-            ReferencePeer "reference.peer" Warning, "[Stored configuration](../diagnosis/references.md) names a peer that has no peering.", "Correct the name, or create the peering.";
+            ReferencePeer "reference.peer" Warning, "[Stored configuration](../diagnosis/references.md) names a peer that has no peering, or a peer group without members.", "Correct the name, or create the peering. For a group, add a member with `-group`.";
             ReferenceTenancy "reference.tenancy" Warning, "Stored configuration names a partition or namespace that does not exist.", "Correct the name, or create the partition or namespace.";
             ReferenceEntry "reference.entry" Warning, "Stored configuration names a sameness group, JWT provider, certificate, API gateway, listener, subset or prepared query that does not exist.", "Correct the name, or write what is missing.";
             ReferenceImport "reference.import" Warning, "Stored configuration names a service that a peer or a sameness group does not provide.", "Correct the name, or register the service in the peer and export it with `consul services export`. A suspension or an allow-list also removes imports; `consul peering doctor` names those.";
@@ -416,6 +416,8 @@ macro_rules! table {
         }
         "Terms and tunnels" {
             PeeringTokenExpired "peering.token-expired" Warning, "The peering token expired before it was used.", "Generate a new token.";
+            PeeringGroupEmpty "peering.group-empty" Warning, "A peer group has no members.", "Correct its name, or add a peer with `consul peering terms set -group`.";
+            PeeringGroupUnused "peering.group-unused" Warning, "No export, intention or terms name a peer's group.", "Correct its name with `consul peering terms set -group`, or give the group exports, intentions or terms.";
             TermsSuspended "terms.suspended" Broken | Warning, "One of the clusters has suspended the peering, so nothing is exported or imported.", "In the cluster that suspended it, run `consul peering resume`.";
             TermsEnded "terms.ended" Broken, "The peering has passed the end date in one cluster's terms, and is suspended.", "Delete the peering. To continue it instead, the cluster that set the date runs `consul peering terms set -ends` with a later one, and `consul peering resume`.";
             TermsEnding "terms.ending" Warning, "The peering ends within 14 days.", "Calls stop then. To continue, the cluster that set the date changes it with `consul peering terms set -ends`.";
@@ -424,15 +426,16 @@ macro_rules! table {
             TermsNoGateway "terms.no-gateway" Broken, "Nothing is exported, because hidden instances and limits need a mesh gateway.", "Run a mesh gateway, or remove those terms.";
             TermsHidden "terms.hidden-instances" Broken | Warning, "The exporter hides the service's instances, so DNS has no address for it.", "Call it through the mesh, with a sidecar at both ends, or have the exporter stop hiding instances.";
             TunnelProxyUnreachable "tunnel.proxy-unreachable" Broken, "An outbound-only gateway gets no response from its HTTP proxy.", "Check that the proxy runs, and `HTTPS_PROXY` in the gateway's environment.";
-            TunnelProxyUnauthorized "tunnel.proxy-unauthorized" Broken, "The HTTP proxy responds with status 407.", "Put the user and password in `HTTPS_PROXY`, and repeat `consul cluster init` or `join` with `-gateway outbound`, or restart a gateway that you started yourself. Only Basic authentication is supported.";
+            TunnelProxyUnauthorized "tunnel.proxy-unauthorized" Broken, "The HTTP proxy responds with status 401 or 407. A rejected password pauses dialing for minutes.", "Put the user and password in `HTTPS_PROXY`, and repeat `consul cluster init` or `join` with `-gateway outbound`, or restart a gateway that you started yourself. If the account was repaired instead, run `consul peering retry`. Only Basic authentication is supported.";
             TunnelProxyRefused "tunnel.proxy-refused" Broken, "The HTTP proxy refuses `CONNECT`.", "Have the proxy permit `CONNECT` to the host and port of the peer's gateway.";
-            TunnelHubUnreachable "tunnel.hub-unreachable" Broken, "An outbound-only gateway, or its HTTP proxy, cannot connect to the peer's gateway.", "Run `consul doctor` in the peer, and check the firewalls on the way.";
+            TunnelHubUnreachable "tunnel.hub-unreachable" Broken, "An outbound-only gateway, or its HTTP proxy, cannot connect to the peer's gateway.", "Run `consul doctor` in the peer, and check the firewalls on the way. If the peer has moved without announcing it, get a new peering token.";
             TunnelNotAccepted "tunnel.not-accepted" Broken, "The tunnel's connection is closed during the TLS handshake.", "The peer needs a built-in mesh gateway at that address, and filters must permit TLS server names that end in `.consul`.";
             TunnelTlsIntercepted "tunnel.tls-intercepted" Broken, "Something other than a mesh gateway answers the tunnel's TLS handshake.", "Exempt the peer's address from TLS inspection. Load balancers must pass TCP through.";
             TunnelIdentityRejected "tunnel.identity-rejected" Broken, "One gateway rejects the other's certificate.", "Check the clocks, and that the peering's stream is up, because it delivers new CA roots. If a cluster was rebuilt, peer again with a new token.";
             TunnelMissing "tunnel.missing" Broken, "No healthy mesh gateway holds a tunnel, so the outbound-only cluster cannot be called.", "Run `consul troubleshoot proxies`, and see the log of the outbound-only cluster's gateway.";
             TunnelUnsupported "tunnel.unsupported" Broken, "The peer's servers, or this cluster's mesh gateways, do not support tunnels.", remedies::FOLLOW_DETAILS;
             TunnelDegraded "tunnel.degraded" Warning, "Some gateways have no tunnel, or tunnels keep failing.", "See each gateway's last error. Proxies and load balancers must keep idle connections for more than 10 s.";
+            TunnelLinkFull "tunnel.link-full" Warning, "Transfers through the tunnels fill the link, so calls take longer.", "Add bandwidth, or run fewer large transfers. Upgrade a sending gateway of 0.5.0, whose calls wait behind its transfers.";
             TunnelOneWay "tunnel.one-way" Warning, "Services are exported to a peer that was established with `-one-way`.", "Remove the exports, or establish the peering again without `-one-way`.";
             TunnelConsulAgent "tunnel.consul-agent" Broken, "A sidecar on one of Consul's client agents has an upstream in an outbound-only cluster.", "Replace those agents with Proconsul.";
         }

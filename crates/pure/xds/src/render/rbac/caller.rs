@@ -19,6 +19,9 @@ use crate::{
 
 /// Maximum number of service names in one expression, which keeps it far below RE2's size limit.
 const MAX_NAMES: usize = 64;
+/// Maximum number of trust domains whose pairs are all listed, as 0.5.0 lists them. Any change to
+/// that filter makes Envoy drain its connections.
+const MAX_PAIRED_DOMAINS: usize = 64;
 /// The percent escapes that a wildcard matches. Escaped letters, digits and `-._~` are excluded: no
 /// CA writes them, and `%77eb` must not bypass an intention for `web`.
 const ESCAPE: &str = "%(?i:[0189a-f][0-9a-f]|2[0-9a-cf]|3[a-f]|40|5[b-e]|60|7[b-df])";
@@ -238,11 +241,22 @@ impl IdSource {
 pub(super) fn ambiguous(domains: &BTreeSet<String>, forbidden: &str) -> Vec<Principal> {
     let all: Vec<Principal> = domains.iter().map(|domain| in_domain(domain)).collect();
     let mut principals = vec![authenticated(format!("(?is:spiffe:.*[{forbidden}].*)"))];
-    for (index, one) in all.iter().enumerate().skip(1) {
-        let earlier = combine(Identifier::OrIds, all.iter().take(index).cloned().collect());
-        principals.push(combine(Identifier::AndIds, vec![one.clone(), earlier]));
-    }
+    add_any_two(&all, &mut principals);
     principals
+}
+
+/// Adds principals of which one matches if any two of `all` do. The two are either in different
+/// parts or in the same one. Halving takes n log n expressions, and listing the pairs n²/2.
+fn add_any_two(all: &[Principal], principals: &mut Vec<Principal>) {
+    if all.len() < 2 {
+        return;
+    }
+    let split = if all.len() <= MAX_PAIRED_DOMAINS { all.len() - 1 } else { all.len() / 2 };
+    let (earlier, later) = all.split_at(split);
+    add_any_two(earlier, principals);
+    add_any_two(later, principals);
+    let any = |part: &[Principal]| combine(Identifier::OrIds, part.to_vec());
+    principals.push(combine(Identifier::AndIds, vec![any(later), any(earlier)]));
 }
 
 /// Matches every ID that an intention's principal for this trust domain could match.
@@ -337,4 +351,61 @@ pub(super) fn combine(operator: fn(PrincipalSet) -> Identifier, ids: Vec<Princip
 
 const fn wrap(identifier: Identifier) -> Principal {
     Principal { identifier: Some(identifier) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the principals for `count` trust domains, and those that match two of them.
+    fn render(count: usize) -> (Vec<Principal>, Vec<Principal>) {
+        let domains: BTreeSet<String> = (0..count).map(|it| format!("{it}.consul")).collect();
+        let all = domains.iter().map(|domain| in_domain(domain)).collect();
+        (all, ambiguous(&domains, ";").split_off(1))
+    }
+
+    /// Returns the alternatives on each side of a conjunction.
+    fn sides(principal: &Principal) -> [&[Principal]; 2] {
+        let Some(Identifier::AndIds(both)) = &principal.identifier else { panic!("{principal:?}") };
+        let [later, earlier] = &both.ids[..] else { panic!("{principal:?}") };
+        [later, earlier].map(|side| match &side.identifier {
+            Some(Identifier::OrIds(set)) => set.ids.as_slice(),
+            _ => std::slice::from_ref(side),
+        })
+    }
+
+    #[test]
+    fn any_two_trust_domains_are_ambiguous_and_one_is_not() {
+        for count in [1, 2, 3, 64, 65, 131] {
+            let (all, principals) = render(count);
+            let positions = |side: &[Principal]| -> Vec<usize> {
+                side.iter().map(|id| all.iter().position(|it| it == id).unwrap()).collect()
+            };
+            let mut denied = BTreeSet::<(usize, usize)>::new();
+            for principal in &principals {
+                let [later, earlier] = sides(principal).map(positions);
+                for one in later {
+                    denied.extend(earlier.iter().map(|other| (one, *other)));
+                }
+            }
+            let pairs = (0..count).flat_map(|one| (0..one).map(move |other| (one, other)));
+            assert!(denied.into_iter().eq(pairs), "{count}");
+        }
+    }
+
+    #[test]
+    fn few_trust_domains_keep_the_released_filter() {
+        let (all, principals) = render(64);
+        assert_eq!(principals.len(), 63);
+        for (index, principal) in (1_usize..).zip(&principals) {
+            assert_eq!(sides(principal), [&all[index..=index], &all[..index]]);
+        }
+    }
+
+    #[test]
+    fn a_thousand_trust_domains_take_under_forty_expressions_each() {
+        let (_, principals) = render(1_000);
+        let count = principals.iter().flat_map(sides).flatten().count();
+        assert!(count < 40_000, "{count}");
+    }
 }

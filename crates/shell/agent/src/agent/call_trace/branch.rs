@@ -6,14 +6,14 @@ use mesh::{
     HostPort, builtin,
     plan::{Discovery, Endpoints, EndpointsQuery, Plan, Protocol, UpstreamError, UpstreamTls},
 };
-use model::{ConfigEntry, Scope, ServiceKind};
+use model::{ConfigEntry, Scope, ServiceKind, peering::TunnelRole};
 use pki::{ServiceIdentity, TlsOptions};
 use state::query::{ConfigEntryGet, InstancesOfKind};
 use troubleshoot::proxies::{ProxyStatusQuery, cause};
 use troubleshoot::{
     call::{
         Stopped, Target, Verdict,
-        dial::{Outcome, frozen_gateway},
+        dial::{Outcome, SITE_TIMEOUT, TIMEOUT, frozen_gateway},
         endpoints::{self, Circumstances},
         route::{self, Branch, Member},
         sidecar::Liveness,
@@ -197,7 +197,13 @@ async fn dial(
     target: &Target,
     found: &Endpoints,
 ) -> Result<Vec<Verdict>, Stopped> {
-    let handshake = handshake(tracer, origin.plan, member).await;
+    let mut handshake = handshake(tracer, origin.plan, member).await;
+    if let Ok(handshake) = &mut handshake
+        && !target.is_local()
+        && tracer.tunnels(target.scope()).await.is_some_and(|it| it.role != TunnelRole::Hub)
+    {
+        handshake.timeout = SITE_TIMEOUT;
+    }
     let tls = handshake.as_ref().ok();
     let mut dials = tracer.dial(target, addresses(found), tls).await;
     dials.is_local_gateway = endpoints::uses_local_gateway(member);
@@ -269,5 +275,5 @@ async fn handshake(tracer: &Tracer<'_>, plan: &Plan, member: &Member) -> Result<
     let config = ServiceIdentity::new(&leaf.chain_pem, &leaf.private_key)
         .and_then(|own| own.client_config_with(bundle, spiffe_ids, &options))
         .map_err(|error| error.to_string())?;
-    Ok(Handshake { config, server_name: pki::sni(sni), is_http2 })
+    Ok(Handshake { config, server_name: pki::sni(sni), is_http2, timeout: TIMEOUT })
 }

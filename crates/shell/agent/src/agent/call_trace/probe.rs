@@ -38,6 +38,7 @@ pub(super) struct Handshake {
     pub(super) server_name: ServerName<'static>,
     /// A built-in proxy passes on the caller's HTTP version, which the application may not speak.
     pub(super) is_http2: bool,
+    pub(super) timeout: Duration,
 }
 
 /// Omits the host names that have only link-local addresses.
@@ -81,7 +82,7 @@ async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Option<Outco
 async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshake) -> Outcome {
     let connector = TlsConnector::from(Arc::clone(&tls.config));
     let mut stream =
-        match timeout(TIMEOUT, connector.connect(tls.server_name.clone(), socket)).await {
+        match timeout(tls.timeout, connector.connect(tls.server_name.clone(), socket)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return classify(&error).unwrap_or(Outcome::NoHandshake),
             Err(_) => return Outcome::NoHandshake,
@@ -210,6 +211,7 @@ mod tests {
             config: Arc::new(config.with_no_client_auth()),
             server_name: pki::sni("api.test"),
             is_http2: false,
+            timeout: TIMEOUT,
         }
     }
 

@@ -99,6 +99,9 @@ fn replace_address(hcl: &str, old: IpAddr, new: IpAddr) -> String {
 
 /// Replaces `old` in a value of `-gateway`, which peers would otherwise keep dialing.
 fn move_gateway(gateway: &str, old: IpAddr, new: IpAddr) -> String {
+    if let Some((current, announced)) = gateway.split_once(',') {
+        return format!("{},{announced}", move_gateway(current, old, new));
+    }
     match gateway.parse::<SocketAddr>() {
         Ok(address) if address.ip() == old => SocketAddr::new(new, address.port()).to_string(),
         _ if gateway.parse::<IpAddr>() == Ok(old) => new.to_string(),
@@ -117,6 +120,7 @@ mod tests {
             ("10.0.0.1:443", "10.0.0.9:443"),
             ("10.0.0.11:443", "10.0.0.11:443"),
             ("gateway.example:443", "gateway.example:443"),
+            ("10.0.0.1,new.example", "10.0.0.9,new.example"),
             ("", ""),
         ] {
             assert_eq!(move_gateway(before, [10, 0, 0, 1].into(), [10, 0, 0, 9].into()), after);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use model::{
     ConfigEntry, PeerName,
     config_entry::{EntryKind, ExportedServices, ServiceIntentions},
+    peering::referenced_group,
     tenancy::DEFAULT,
 };
 use serde_json::Value;
@@ -63,8 +64,13 @@ fn is_exported_to(
             if service.namespace.is_empty() { DEFAULT } else { &service.namespace };
         (service_namespace == "*" || service_namespace == &**namespace)
             && (service.name.is_wildcard() || service.name.matches_ascii(&intentions.name))
-            // The members of a sameness group are not known here, so it may include the peer.
-            && service.consumers.iter().any(|consumer| &*consumer.peer == peer || !consumer.sameness_group.is_empty())
+            // The members of a group are not known here, so it may include the peer.
+            && service.consumers.iter().any(|consumer| {
+                &*consumer.peer == peer
+                    || !consumer.sameness_group.is_empty()
+                    || (referenced_group(&consumer.peer).is_some()
+                        && referenced_group(peer).is_none())
+            })
     })
 }
 

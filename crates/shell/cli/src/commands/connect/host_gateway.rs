@@ -7,7 +7,7 @@ use std::time::Duration;
 use config::Interface;
 use model::Secret;
 use model::join::GATEWAY_SERVICE;
-use model::peering::OUTBOUND_ONLY;
+use model::peering::{ANNOUNCED_ADDRESS, OUTBOUND_ONLY};
 use model::tenancy::DEFAULT;
 use serde_json::{Value, json};
 use troubleshoot::report::{Code, Finding};
@@ -16,6 +16,7 @@ use super::gateway::{DEFAULT_PORT, GatewayAddress};
 use super::readiness;
 use crate::client::Client;
 use crate::client::flags::ClientFlags;
+use crate::commands::dialing_peers::{DialingPeer, lacking};
 use crate::commands::live_peers;
 use crate::host::{GatewayProxy, Host, Processes};
 use crate::outcome::Outcome;
@@ -40,12 +41,16 @@ pub(crate) struct Started {
     /// Warnings about what the operator still has to do for calls to pass through the gateway.
     warnings: Vec<String>,
     has_earlier_proxy: bool,
+    has_moved: bool,
+    was_announced: bool,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct HostGateway {
     /// The address that peers dial, or `None` if the gateway is outbound-only.
     wan: Option<GatewayAddress>,
+    /// A further address that dialers learn, so that the gateway can move there.
+    announced: Option<GatewayAddress>,
     is_local: bool,
     pub(crate) proxy: GatewayProxy,
 }
@@ -64,7 +69,8 @@ impl HostGateway {
         address, as HOST or HOST:PORT. The default port is 8443. Peering and calls to peers then \
         use the gateways. With `outbound`, the gateway accepts no connection from peers, and \
         dials them instead, through the proxy in HTTPS_PROXY if that is set. With `none`, the \
-        command no longer starts the gateway.";
+        command no longer starts the gateway. OLD,NEW keeps the gateway at OLD and announces NEW \
+        to the peers, after which NEW alone moves it.";
     /// The saved form of `-gateway outbound`. It is no host name, because a record of an earlier
     /// release may name the host `outbound`.
     pub(crate) const OUTBOUND: &str = "outbound only";
@@ -76,8 +82,19 @@ impl HostGateway {
         }
         let proxy = GatewayProxy::default();
         if flag == Self::OUTBOUND {
-            return Ok(Some(Self { wan: None, is_local: true, proxy }));
+            return Ok(Some(Self { wan: None, announced: None, is_local: true, proxy }));
         }
+        // An address template may have commas of its own.
+        let pair = flag.split_once(',').filter(|_| !flag.contains('{'));
+        if pair.is_some() && flag.split(',').any(|it| matches!(it, "outbound" | "none")) {
+            return Err(Failure::new(format!("Invalid -gateway {flag:?}; give two addresses")));
+        }
+        let wan = Self::parse_address(pair.map_or(flag, |(old, _)| old), interfaces)?;
+        let announced = pair.map(|(_, new)| Self::parse_address(new, interfaces)).transpose()?;
+        Ok(Some(Self { is_local: wan.is_local(interfaces), wan: Some(wan), announced, proxy }))
+    }
+
+    fn parse_address(flag: &str, interfaces: &[Interface]) -> Result<GatewayAddress, Failure> {
         let text = if flag.contains([':', '{']) { flag.to_owned() } else { format!("{flag}:") };
         let wan = GatewayAddress::parse(&text, interfaces).context("Invalid -gateway")?;
         let is_valid = match wan.host.parse::<IpAddr>() {
@@ -90,7 +107,7 @@ impl HostGateway {
                  as 203.0.113.5:8443"
             )));
         }
-        Ok(Some(Self { is_local: wan.is_local(interfaces), wan: Some(wan), proxy }))
+        Ok(wan)
     }
 
     /// Returns the effects that [`Self::start`] can have.
@@ -107,7 +124,14 @@ impl HostGateway {
             }
             None => "Run an outbound-only mesh gateway, which dials its peers".to_owned(),
         };
-        outcome.step(!started.was_running, summary);
+        outcome.step(!started.was_running || started.has_moved, summary);
+        if let Some(address) = &self.announced {
+            outcome.step(!started.was_announced, format!("Announce {address} to the peers"));
+            outcome.next(
+                "Before you move the gateway there, check that every peer has the address",
+                format!("consul peering addresses -partition '*' -require '{address}'"),
+            );
+        }
         for write in started.writes {
             outcome.step(true, write);
         }
@@ -154,7 +178,10 @@ impl HostGateway {
         let was_running = readiness::is_running(&client, GATEWAY_SERVICE).await;
         let mut started = Started { was_running, ..Started::default() };
 
-        self.register(&client, lan, &token_file).await?;
+        self.register(&client, lan, &token_file, &mut started).await?;
+        if started.has_moved && !is_new {
+            started.warnings.extend(self.warn_of_stranded_peers(&client).await);
+        }
         let arguments = [
             &["connect", "proxy", "-gateway=mesh", "-proxy-id", GATEWAY_SERVICE][..],
             &["-token-file", &token_file, "-http-addr", agent],
@@ -173,7 +200,10 @@ impl HostGateway {
             }
             // Only warn if a gateway from an earlier run is unhealthy, because failing the command
             // would also stop an agent that runs in the foreground.
-            Err(failure) => return Ok(Started { warnings: vec![failure.to_string()], ..started }),
+            Err(failure) => {
+                started.warnings.push(failure.to_string());
+                return Ok(started);
+            }
         }
         started.warnings =
             processes.watch(route_through_gateways(&client, &mut started.writes)).await?;
@@ -183,6 +213,19 @@ impl HostGateway {
         }
         files.replace(CONFIGURED, "")?;
         Ok(started)
+    }
+
+    async fn warn_of_stranded_peers(&self, client: &Client) -> Option<String> {
+        let address = self.wan.as_ref()?.to_string();
+        let names = match DialingPeer::list(client).await {
+            Ok(peers) => lacking(&peers, &address)?,
+            Err(_) => "the peers, which could not be listed".to_owned(),
+        };
+        Some(format!(
+            "{address} is not yet confirmed by {names}; a peer that stays disconnected in `consul \
+             peering addresses` needs the old address back, or a new token from `consul peering \
+             generate-token`"
+        ))
     }
 
     fn warn_of_new_routes(&self, peers: &str, started: &mut Started) {
@@ -207,6 +250,7 @@ impl HostGateway {
         client: &Client,
         lan: IpAddr,
         token_file: &str,
+        started: &mut Started,
     ) -> Result<(), Failure> {
         let body = self.definition(lan);
         let services: Value = client.get("/v1/agent/services").fetch().await.context(CONTEXT)?;
@@ -214,16 +258,23 @@ impl HostGateway {
             let outbound_only = &service["Proxy"]["Config"][OUTBOUND_ONLY];
             (service["TaggedAddresses"]["wan"].clone(), outbound_only.clone())
         };
+        let announced = |service: &Value| service["Proxy"]["Config"][ANNOUNCED_ADDRESS].clone();
+        let current = services.get(GATEWAY_SERVICE);
+        started.has_moved = current.is_none_or(|it| wan(it) != wan(&body));
+        started.was_announced = current.is_some_and(|it| announced(it) == announced(&body));
+        let address = self.to_string();
         // Register the gateway even if it already has this WAN address, because that gives the
         // agent the current token for syncing the gateway to the catalog.
-        if services.get(GATEWAY_SERVICE).is_none_or(|current| wan(current) == wan(&body)) {
+        if !started.has_moved || current.is_none_or(|it| announced(it) == address) {
             let request = client.put("/v1/agent/service/register").json(&body);
             return request.send_ok().await.map(drop).context(CONTEXT);
         }
         Err(Failure::new(format!(
             "This agent's mesh gateway is registered at another address than {self}, which peers \
-             may be using. To move it, run `consul services deregister -id {GATEWAY_SERVICE} \
-             -token-file {token_file}` while the agent runs, and repeat the command"
+             may be using. Announce a new address first, with -gateway OLD,NEW. To move it at \
+             once, which cuts off the peers that dial only this gateway, run `consul services \
+             deregister -id {GATEWAY_SERVICE} -token-file {token_file}` while the agent runs, and \
+             repeat the command"
         )))
     }
 
@@ -250,6 +301,9 @@ impl HostGateway {
             }});
         } else if self.is_local {
             body["Address"] = json!(lan.host);
+        }
+        if let Some(address) = &self.announced {
+            body["Proxy"]["Config"][ANNOUNCED_ADDRESS] = json!(address.to_string());
         }
         body
     }
@@ -348,6 +402,17 @@ mod tests {
             let mut started = Started { writes: vec![write], ..Started::default() };
             gateway.warn_of_new_routes("east", &mut started);
             assert_eq!(started.warnings.concat().contains("Calls to east"), is_rerouted);
+        }
+    }
+
+    #[test]
+    fn second_address_is_only_announced() {
+        let gateway = HostGateway::parse("old.example:443,new.example", &[]).unwrap().unwrap();
+        let body = gateway.definition([10, 0, 0, 1].into());
+        assert_eq!(body["TaggedAddresses"]["wan"], json!({"Address": "old.example", "Port": 443}));
+        assert_eq!(body["Proxy"]["Config"][ANNOUNCED_ADDRESS], "new.example:8443");
+        for flag in ["a,", ",b", "a,b,c", "outbound,b", "a,none"] {
+            assert!(HostGateway::parse(flag, &[]).is_err(), "{flag}");
         }
     }
 

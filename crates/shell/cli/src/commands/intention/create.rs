@@ -111,6 +111,12 @@ impl Subcommand for Create {
             }
             .context(&context)?;
             call.print(&Report::line(format!("Created: {}", row.summary())));
+            let partition = body["DestinationPartition"].as_str().unwrap_or_default();
+            let check =
+                crate::commands::peering::group::warning(&client, &row.source_peer, partition);
+            if let Some(warning) = check.await {
+                call.print_stderr(&format!("Warning: {warning}"));
+            }
         }
         Ok(Report::silent())
     }

@@ -29,6 +29,7 @@ pub(crate) struct Establish {
     exports: Vec<String>,
     callers: Vec<String>,
     one_way: bool,
+    group: Option<String>,
 }
 
 /// Maximum time to wait for the peering stream to connect.
@@ -127,6 +128,7 @@ impl Subcommand for Establish {
              it supplies the required name when -name is omitted.",
         );
         set.pairs(&mut self.meta, "meta", super::META_HELP);
+        set.optional_string(&mut self.group, "group", "name", super::group::HELP);
         set.list(
             &mut self.exports,
             "export",
@@ -183,6 +185,10 @@ impl Subcommand for Establish {
             body["OneWay"] = json!(true);
         }
         let client = call.client(&self.http)?;
+        if let Some(group) = self.group.as_deref() {
+            super::group::check_flag(&client, name, partition, Some(group)).await?;
+            body["Group"] = json!(group);
+        }
         let response = client.post("/v1/peering/establish").json(&body).send_ok().await;
         let context = format!("Error establishing peering for {name}");
         // A used token is an error, as in Consul. If this is a repeated run and the peering is

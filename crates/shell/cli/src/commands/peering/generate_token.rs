@@ -28,6 +28,7 @@ pub(crate) struct GenerateToken {
     exports: Vec<String>,
     callers: Vec<String>,
     dry_run: bool,
+    group: Option<String>,
     expires_in: Option<GoDuration>,
 }
 
@@ -58,6 +59,7 @@ impl Subcommand for GenerateToken {
         self.http.bind(set, FlagGroups::CLIENT_TENANCY);
         set.string(&mut self.name, "name", super::NAME_HELP);
         set.pairs(&mut self.meta, "meta", super::META_HELP);
+        set.optional_string(&mut self.group, "group", "name", super::group::HELP);
         set.string(
             &mut self.external_addresses,
             "server-external-addresses",
@@ -95,6 +97,10 @@ impl Subcommand for GenerateToken {
         }
         let client = call.client(&self.http)?;
         let mut body = json!({ "PeerName": name });
+        if let Some(group) = self.group.as_deref() {
+            super::group::check_flag(&client, name, "", Some(group)).await?;
+            body["Group"] = json!(group);
+        }
         if let Some(partition) = &self.http.partition {
             body["Partition"] = json!(partition);
         }
@@ -188,6 +194,9 @@ impl GenerateToken {
         }
         let expiry = expires_at.map(|at| format!(", which expires at {at}")).unwrap_or_default();
         outcome.step(true, format!("Generate a peering token for {name}{expiry}"));
+        if let Some(group) = &self.group {
+            outcome.step(true, format!("Add {name} to group:{group}"));
+        }
         for finding in access.findings {
             outcome.finding(finding);
         }

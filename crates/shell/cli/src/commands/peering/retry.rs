@@ -22,7 +22,8 @@ impl Subcommand for Retry {
             "Retry the connection to a peer immediately. After a connection attempt fails, the \
              server normally waits up to 8 seconds if the peer is unreachable, and up to 64 \
              seconds if the peer rejects the connection. Run this command after you fix the \
-             cause of the failure to reconnect without waiting.",
+             cause of the failure to reconnect without waiting. If an HTTP proxy has rejected \
+             its password, this also tries that password once more.",
             "$ consul peering retry -name cluster-01",
             "If the connection still fails, the command prints the reason and exits with an \
              error.",

@@ -1,8 +1,8 @@
 //! `consul peering suspend` and `consul peering resume`.
 
-use model::peering::PeeringTerms;
+use model::peering::{PeeringTerms, referenced_group};
 
-use super::{NAME_HELP, fetch_peering, not_found_error, require_flag, terms};
+use super::{NAME_HELP, fetch_peering, group, not_found_error, require_flag, terms};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -52,10 +52,29 @@ impl<const SUSPENDED: bool> Subcommand for SetSuspended<SUSPENDED> {
         let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
         // Terms accept any name, so a mistyped one would otherwise seem to succeed.
-        let exists = fetch_peering(&client, name).await.context("Error reading peering")?.is_some();
+        let is_group = referenced_group(name).is_some();
+        let exists = if is_group {
+            let status = group::fetch(&client, name).await?;
+            status.is_some_and(|status| !status.unused || !status.has_no_members())
+        } else {
+            fetch_peering(&client, name).await.context("Error reading peering")?.is_some()
+        };
+        // A server of 0.5.0 rejects the read. Otherwise the write warns of a group's terms too.
+        let status = if exists && !SUSPENDED && !is_group {
+            group::fetch(&client, name).await.ok().flatten()
+        } else {
+            None
+        };
+        let suspended_group = status.and_then(|it| it.terms).filter(|terms| terms.suspended);
         let change = |stored: &mut PeeringTerms| {
             if !exists && (SUSPENDED || !stored.suspended) {
                 return Err(not_found_error(name));
+            }
+            if let Some(group) = suspended_group.as_ref().map(|terms| &terms.name) {
+                return Err(Failure::new(format!(
+                    "Nothing was changed, because {group} is suspended; first resume it, or move \
+                     {name} with consul peering terms set -group"
+                )));
             }
             stored.suspended = SUSPENDED;
             Ok(format!("{name} is {}", if SUSPENDED { "suspended" } else { "resumed" }))

@@ -4,12 +4,12 @@ mod set;
 
 pub(crate) use set::Set;
 
-use model::peering::{PeeringTerms, Period};
+use model::peering::{GroupStatus, PeeringTerms, Period, group_reference};
 use model::{Timestamp, tenancy::DEFAULT};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{FORMAT_HELP, Format, NAME_HELP, parse_format, require_flag};
+use super::{FORMAT_HELP, Format, NAME_HELP, group, parse_format, require_flag};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -29,6 +29,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
          they can be set before the peering exists, and they remain after it is deleted.",
         "$ consul peering terms set -name cluster-02 -ends 2030-06-30",
         "$ consul peering terms list",
+        "The terms for the name group:NAME apply to each member of that peer group.",
     ],
 };
 
@@ -67,13 +68,30 @@ pub(super) async fn update(
 
 /// Formats the terms as indented lines under a heading, without a final newline.
 fn format_terms(heading: &str, terms: &PeeringTerms) -> String {
-    if terms.is_empty() {
+    format_rows(heading, terms.describe())
+}
+
+/// Formats the terms in effect with their origins, and a peer's group or a group's members.
+fn format_with_group(name: &str, terms: &PeeringTerms, status: &GroupStatus) -> String {
+    let heading = format!("Terms for {name}");
+    if let Some(members) = &status.members {
+        let names: Vec<&str> = members.iter().map(|member| member.as_str()).collect();
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        return format!("{}\nMembers: {names}", format_terms(&heading, terms));
+    }
+    let Some(group) = &status.group else { return format_terms(&heading, terms) };
+    let rows = terms.describe_with_group(&status.terms.clone().unwrap_or_default());
+    format_rows(&format!("{heading}, a member of {}", group_reference(group)), rows)
+}
+
+fn format_rows(heading: &str, rows: Vec<(&str, String)>) -> String {
+    if rows.is_empty() {
         return format!("{heading}: none");
     }
     let line = |(label, value): (&str, String)| {
         format!("\n    {:<17}{}", format!("{label}:"), terminal::escape_cell(&value))
     };
-    format!("{heading}:{}", terms.describe().into_iter().map(line).collect::<String>())
+    format!("{heading}:{}", rows.into_iter().map(line).collect::<String>())
 }
 
 /// Both sides' terms in the details of a peering.
@@ -118,7 +136,8 @@ impl Subcommand for Read {
         synopsis: "Show the terms for a peer",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Show the terms that this cluster has set for a peer. Requires peering:read.",
+            "Show the terms that this cluster has set for a peer, and which of them come from its \
+             group. For group:NAME, also list the members. Requires peering:read.",
             "$ consul peering terms read -name cluster-02",
         ],
     };
@@ -134,10 +153,24 @@ impl Subcommand for Read {
         let format = parse_format(&self.format)?;
         let client = call.client(&self.http)?;
         let terms: PeeringTerms = fetch(&client, &format!("{API_PATH}/{name}")).await?;
-        Ok(match format {
-            Format::Pretty => Report::text(format_terms(&format!("Terms for {name}"), &terms)),
-            Format::Json => Report::json(&json!(terms), Layout::Compact),
-        })
+        // A server of 0.5.0 rejects this read, which must not hide the peer's own terms.
+        let status = group::fetch(&client, name).await;
+        let unread = status.as_ref().err().map(|it| format!("only its own terms are shown. {it}"));
+        let status = status.ok().flatten().unwrap_or_default();
+        let mut fields = json!(terms);
+        if let Some(members) = &status.members {
+            fields["Members"] = json!(members);
+        } else if let Some(group) = &status.group {
+            let shared = status.terms.clone().unwrap_or_default();
+            fields["Effective"] = json!(terms.with_group(&shared));
+            fields["Effective"]["Group"] = json!(group);
+        }
+        let report = match format {
+            Format::Pretty => Report::text(format_with_group(name, &terms, &status)),
+            Format::Json => Report::json(&fields, Layout::Compact),
+        };
+        let warning = unread.or_else(|| status.warning());
+        Ok(report.warnings(warning.as_deref().into_iter()))
     }
 }
 

@@ -46,8 +46,8 @@ impl Subcommand for Export {
         set.string(
             &mut self.peers,
             "consumer-peers",
-            "Comma-separated names of the peers to export the service to. Required unless \
-             -consumer-partitions is set.",
+            "Comma-separated names of the peers to export the service to, with group:NAME for a \
+             peer group. Required unless -consumer-partitions is set.",
         );
         set.string(
             &mut self.partitions,

@@ -3,6 +3,7 @@
 use model::{
     ConfigEntry, Str,
     config_entry::{Consumer, EntryKind, ExportedService, ExportedServices, SamenessGroup},
+    peering::referenced_group,
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
 use serde_json::json;
@@ -14,6 +15,7 @@ use crate::{
         Client, flag_or_env,
         flags::{ClientFlags, FlagGroups},
     },
+    commands::peering::group,
     goflag::FlagSet,
     help::HelpPage,
     report::{Failure, Report, ResultExt},
@@ -148,7 +150,13 @@ async fn require_no_export(
 ) -> Result<(), Failure> {
     for consumer in &service.consumers {
         let route = if consumer.sameness_group.is_empty() {
-            includes(withdrawn, &consumer.peer, &consumer.partition).then(|| describe(consumer))
+            let mut peers = vec![consumer.peer.clone()];
+            if referenced_group(&consumer.peer).is_some() {
+                let status = group::fetch(client, &consumer.peer).await?;
+                peers.extend(status.and_then(|it| it.members).unwrap_or_default());
+            }
+            let is_reached = peers.iter().any(|it| includes(withdrawn, it, &consumer.partition));
+            is_reached.then(|| describe(consumer))
         } else {
             let group = read(client, SamenessGroup::KIND, &consumer.sameness_group).await?;
             let members = group.as_ref().and_then(SamenessGroup::of).map(|it| it.all_members());

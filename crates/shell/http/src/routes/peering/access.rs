@@ -44,6 +44,7 @@ impl AccessFields {
         let addition = AddPeerAccess {
             partition: request.partition.clone(),
             peer_name: request.peer_name.clone(),
+            group: request.group.clone(),
             access,
             dry_run: false,
         };

@@ -39,8 +39,13 @@ pub(super) async fn before_peering(call: &Call, partition: &Str, name: &PeerName
 }
 
 pub(super) async fn before_deletion(call: &Call, partition: &Str, name: &PeerName) -> Vec<String> {
+    let query = query::PeerGroupGet { partition: partition.clone(), name: name.clone() };
+    let group = read(call, &query).await.and_then(|status| status.group);
+    let except = group.map(|it| format!(", except those of group:{it}")).unwrap_or_default();
     let remaining = grants(call, partition, name).await.map(|grants| {
-        format!("unless you remove them, these apply to the next peer named {name}: {grants}")
+        format!(
+            "unless you remove them, these apply to the next peer named {name}{except}: {grants}"
+        )
     });
     let shared = shares_ca(call, partition, name).await.then(|| {
         format!(
@@ -67,9 +72,16 @@ async fn shares_ca(call: &Call, partition: &Str, name: &str) -> bool {
 async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String> {
     let query = query::ExportedToPeer { partition: partition.clone(), peer: peer.clone() };
     let exports = read(call, &query).await;
-    let query =
-        query::IntentionList { tenancy: Tenancy::all_namespaces(partition), keep_groups: false };
-    let entries = read(call, &query).await;
+    // Expanding groups takes time for each member, so skip it for a peer that can be in none.
+    let query = query::PeerGroupGet { partition: partition.clone(), name: peer.clone() };
+    let keep_groups = read(call, &query).await.is_none_or(|status| status.group.is_none());
+    let query = query::IntentionList { tenancy: Tenancy::all_namespaces(partition), keep_groups };
+    let mut entries = read(call, &query).await;
+    let has_sameness_group = iter_intentions(entries.iter().map(|entry| &**entry))
+        .any(|intention| !intention.source.sameness_group.is_empty());
+    if keep_groups && has_sameness_group {
+        entries = read(call, &query::IntentionList { keep_groups: false, ..query }).await;
+    }
     let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
     let terms = read(call, &query).await;
     let name =

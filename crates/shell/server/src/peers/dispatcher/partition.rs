@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{PeerName, QualifiedName, tenancy::ALL_NAMESPACES};
-use state::{Reader, Store, exports::Affected};
+use state::{Reader, Store, exports::Affected, peer_groups};
 
 use super::pending::Pending;
 
-/// Consuming peers by service name or wildcard.
+/// Consuming peers by service name or wildcard. A peer group is expanded only when its members must
+/// wake, so that one member's change does not cost a copy of the group for each export.
 type Consumers = BTreeMap<QualifiedName, BTreeSet<PeerName>>;
 
 /// A function that applies an update to the pending changes in a slot.
@@ -21,7 +22,8 @@ pub(super) struct Partition {
     exports: Consumers,
     /// The keys of `exports` by their lowercase form.
     spellings: BTreeMap<QualifiedName, Vec<QualifiedName>>,
-    /// Slots by peer. A peer has two while one stream replaces another.
+    /// Slots by lowercase peer name, because terms and peer groups ignore case. A peer has two
+    /// while one stream replaces another.
     slots: BTreeMap<PeerName, Vec<u64>>,
 }
 
@@ -33,14 +35,14 @@ impl Partition {
     }
 
     pub(super) fn add(&mut self, peer: &PeerName, slot: u64) {
-        self.slots.entry(peer.clone()).or_default().push(slot);
+        self.slots.entry(peer.folded()).or_default().push(slot);
     }
 
     pub(super) fn remove(&mut self, peer: &PeerName, slot: u64) {
-        let Some(slots) = self.slots.get_mut(peer) else { return };
+        let Some(slots) = self.slots.get_mut(&*peer.key()) else { return };
         slots.retain(|other| *other != slot);
         if slots.is_empty() {
-            self.slots.remove(peer);
+            self.slots.remove(&*peer.key());
         }
     }
 
@@ -60,11 +62,8 @@ impl Partition {
             self.reload(store, name, deliver);
         }
         // Terms affect the form of every export, and the stream's imports too.
-        for changed in &commit.terms {
-            let named = self.slots.iter().filter(|(peer, _)| peer.matches(changed));
-            for slot in named.flat_map(|(_, slots)| slots) {
-                deliver(*slot, &Pending::add_everything);
-            }
+        for slot in commit.terms.iter().filter_map(|peer| self.slots.get(peer)).flatten() {
+            deliver(*slot, &Pending::add_everything);
         }
         // Notify every stream, because gateways can change any peer's export list and synthetic
         // proxies.
@@ -82,21 +81,23 @@ impl Partition {
             ];
             let spelled = patterns.iter().filter_map(|it| self.spellings.get(it)).flatten();
             let peers = spelled.filter_map(|pattern| self.exports.get(pattern)).flatten();
-            for slot in peers.flat_map(|peer| self.slots_of(peer)) {
-                deliver(*slot, &|pending| pending.add_service(service, commit));
+            for slot in peers.flat_map(|peer| self.slots_of(store, name, peer)) {
+                deliver(slot, &|pending| pending.add_service(service, commit));
             }
         }
     }
 
     /// Rereads the exports, and notifies the streams that gained or lost one.
     pub(super) fn reload(&mut self, store: &Store, name: &str, deliver: &mut Deliver<'_>) {
-        let exports = Reader::new(store).exports(name).peers_by_pattern();
+        let exports = Reader::new(store).exports(name).consumers_by_pattern();
         for (_, peer) in difference(&self.exports, &exports) {
-            self.slots_of(peer).iter().for_each(|slot| deliver(*slot, &Pending::add_revocation));
+            for slot in self.slots_of(store, name, peer) {
+                deliver(slot, &Pending::add_revocation);
+            }
         }
         for (pattern, peer) in difference(&exports, &self.exports) {
-            for slot in self.slots_of(peer) {
-                deliver(*slot, &|pending| pending.add_export(pattern));
+            for slot in self.slots_of(store, name, peer) {
+                deliver(slot, &|pending| pending.add_export(pattern));
             }
         }
         self.spellings.clear();
@@ -108,8 +109,11 @@ impl Partition {
         self.exports = exports;
     }
 
-    fn slots_of(&self, peer: &PeerName) -> &[u64] {
-        self.slots.get(peer).map(Vec::as_slice).unwrap_or_default()
+    /// Returns the slots of a peer, or of a group's current members. [`Affected::terms`] wakes a
+    /// peer that has just joined or left.
+    fn slots_of(&self, store: &Store, partition: &str, consumer: &PeerName) -> Vec<u64> {
+        let peers = peer_groups::expand(&Reader::new(store), partition, consumer);
+        peers.iter().filter_map(|peer| self.slots.get(&*peer.key())).flatten().copied().collect()
     }
 }
 

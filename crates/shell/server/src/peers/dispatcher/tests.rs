@@ -129,3 +129,35 @@ async fn a_sleeping_stream_is_current_until_a_commit_affects_it() {
     assert!(is_current());
     hub.cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn joining_or_leaving_a_group_wakes_no_other_member() {
+    let hub = Hub::start().await;
+    hub.export(&[("web", "group:all")]).await;
+    // Membership ignores case, so the group's exports reach the stream of `B` too.
+    let inboxes = ["a", "B"].map(|peer| hub.inbox(peer));
+    let assert_woken = |expected: [Option<&str>; 2]| {
+        assert_eq!(inboxes.each_ref().map(woken), expected.map(|names| names.map(String::from)));
+    };
+    for (name, expected) in [("a", [Some("web"), None]), ("b", [None, Some("web")])] {
+        let row = json!({"ID": name, "Name": name, "Partition": DEFAULT, "State": "PENDING"});
+        let fields = json!({"peering": {"peering": row}, "establishment": "none", "group": "all"});
+        hub.commit(serde_json::from_value(json!({"PeeringGenerate": fields})).unwrap()).await;
+        assert_woken(expected);
+    }
+    hub.register("web", 1).await;
+    assert_woken([Some("web"); 2]);
+    let terms = json!({"Partition": DEFAULT, "Name": "group:all", "MaxRate": 1});
+    hub.commit(serde_json::from_value(json!({"PeeringTermsPut": {"terms": terms}})).unwrap()).await;
+    assert_woken([Some("web"); 2]);
+    let leave = Command::PeerGroupPut { partition: DEFAULT.into(), name: "a".into(), group: None };
+    hub.commit(leave).await;
+    assert_woken([Some(""), None]);
+    hub.register("web", 2).await;
+    assert_woken([None, Some("web")]);
+    hub.export(&[]).await;
+    assert_woken([None, Some("")]);
+    hub.export(&[("web", "group:all")]).await;
+    assert_woken([None, Some("web")]);
+    hub.cluster.shutdown().await;
+}

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use state::{Store, query};
 use troubleshoot::destination::ExportDials;
 use troubleshoot::peerings::{
-    ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer, inquiries,
+    ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_group, diagnose_unknown_peer,
+    inquiries,
 };
 use troubleshoot::report::{Code, Status};
 
@@ -64,7 +65,9 @@ impl DiagnosePeerings {
     pub(crate) fn for_host(self, caller: &Identity) -> Option<Self> {
         let token = caller.token().filter(|token| token.host.is_some())?;
         let is_own = token.tenancy().partition == self.partition;
-        is_own.then_some(Self { skips_export_dials: true, ..self })
+        // A group's diagnosis lists its members, which needs `peering:read`.
+        let is_group = model::peering::referenced_group(&self.name).is_some();
+        (is_own && !is_group).then_some(Self { skips_export_dials: true, ..self })
     }
 
     /// Keeps only the faults of the peering itself. Its services and calls belong to any namespace,
@@ -107,7 +110,7 @@ impl DiagnosePeerings {
 
 /// Diagnoses peerings, and also reports peer names that services are exported to but that have no
 /// peering. A request for a specific name always gets a diagnosis, even if the peering does not
-/// exist.
+/// exist. `group:NAME` gets a summary of its members.
 ///
 /// # Errors
 /// Fails if peering is disabled or there is no leader.
@@ -122,7 +125,13 @@ pub(crate) async fn diagnose_peerings(
     let names: Vec<PeerName> = rows.iter().map(|row| row.peering.name.clone()).collect();
     let mut unknown_peers = unknown_consumer_peers(peerings, &params.partition, &names);
     if !params.name.is_empty() {
-        rows.retain(|row| row.peering.name.matches(&params.name));
+        let store = peerings.replica.store();
+        let named = state::peer_groups::expand(
+            &state::Reader::new(&store),
+            &params.partition,
+            &params.name,
+        );
+        rows.retain(|row| named.iter().any(|name| row.peering.name.matches(name)));
         unknown_peers = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
     }
     let mut diagnoses = Vec::new();
@@ -130,6 +139,9 @@ pub(crate) async fn diagnose_peerings(
         diagnoses.extend(
             join_all(batch.iter().map(|row| diagnose_peering(peerings, &params, row))).await,
         );
+    }
+    if model::peering::referenced_group(&params.name).is_some() {
+        return Ok(vec![diagnose_group(&params.partition, params.name.as_shared(), diagnoses)]);
     }
     let store = peerings.replica.store();
     let names: Vec<Str> = names.into_iter().map(Str::from).collect();
@@ -141,7 +153,8 @@ pub(crate) async fn diagnose_peerings(
     Ok(diagnoses)
 }
 
-/// Returns the peer names that services are exported to but that match no peering.
+/// Returns the peer names that services are exported to but that match no peering, and the groups
+/// without members.
 fn unknown_consumer_peers(
     peerings: &PeeringManager,
     partition: &Str,
@@ -150,7 +163,8 @@ fn unknown_consumer_peers(
     let query = query::ExportedServices { partition: partition.clone() };
     let rows = peerings.replica.store().query(&query);
     let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
-    peers.filter(|peer| !names.contains(peer)).collect()
+    let groups = troubleshoot::groups::without_members(&peerings.replica.store(), partition);
+    peers.filter(|peer| !names.contains(peer)).chain(groups).collect()
 }
 
 async fn diagnose_peering(

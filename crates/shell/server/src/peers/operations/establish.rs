@@ -34,6 +34,9 @@ pub struct Establish {
     /// If `true`, this outbound-only cluster calls the peer, but exports nothing to it.
     #[serde(default)]
     pub one_way: bool,
+    /// The peer group to join. A leader of an earlier release ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Str>,
 }
 
 /// Establishes a peering. The stream opens shortly after this returns.
@@ -46,8 +49,9 @@ pub(crate) async fn establish(
     request: RequestId,
     params: Establish,
 ) -> Result<(), RpcError> {
-    let Establish { peer_name, partition, peering_token, meta, one_way } = params;
+    let Establish { peer_name, partition, peering_token, meta, one_way, group } = params;
     peerings.validate_peering_request(&partition, &peer_name, &meta)?;
+    super::upgrade::check_group(group.as_deref())?;
     let token = parse_token(peering_token.expose())?;
     peerings.replica.wait_ready().await?;
     if peerings.replica.is_applied(request)? {
@@ -62,14 +66,18 @@ pub(crate) async fn establish(
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let mut peering = new_dialer_row(peer_name.clone(), partition.clone(), meta, &token);
-    peering.tunnel = tunnel;
+    // A site that has added an inbound gateway keeps its tunnels with a new token too.
+    let keeps_tunnels = token.tunnels
+        && stored_peering(peerings, &partition, &peer_name).is_some_and(|it| it.dials_tunnel())
+        && state::tunnels::has_outbound_gateway(&Reader::new(&peerings.replica.store()));
+    peering.tunnel = if keeps_tunnels && !one_way { Some(TunnelRole::Site) } else { tunnel };
     // The route is held until the peering's row provides the same one.
     let (gateways, _route) = Box::pin(route_through_gateways(peerings, &peering)).await?;
     let active = Box::pin(exchange_secret(peerings, &token, &gateways)).await?;
     let before = stored_peering(peerings, &partition, &peer_name);
     let peer_id = peering.peering.peer_id.clone();
     let name = peering.peering.name.clone();
-    let command = Command::PeeringEstablish { peering, active };
+    let command = Command::PeeringEstablish { peering, active, group };
     peerings.replica.commit(request, command).await.map_err(into_non_retryable)?;
     tracing::info!("established the peering with {name}");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {

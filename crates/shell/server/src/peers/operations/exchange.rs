@@ -1,10 +1,15 @@
 //! The dialer's half of the secret exchange.
+//!
+//! The addresses race to connect, and only the winner gets the one-time secret. It is sent again
+//! only if the peer has responded with an error, such as a missing leader.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, error::Error, time::Duration};
 
+use connector::{ATTEMPT_DELAY, race};
 use model::{PeeringToken, Secret, Str, peering::Finding};
+use parking_lot::Mutex;
 use raft::rt::{self, Instant};
-use tonic::{Code, Status};
+use tonic::Code;
 use wire::peerstream::ExchangeSecretRequest;
 
 use crate::{
@@ -12,24 +17,29 @@ use crate::{
     peers::{
         PeeringManager,
         addresses::is_local_address,
-        channel::{self, ConnectError, DIRECT_HINT, DialTarget, TIMEOUT_MESSAGE},
+        channel::{self, ConnectError, DialTarget, PeerClient, TIMEOUT_MESSAGE},
+        dial_order::DialAddress,
         gateways::are_only_route,
     },
 };
 
-/// Overall timeout for trying all addresses.
-const TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Overall timeout for trying the local mesh gateways, which reject the connection until they have
-/// received the new route.
-const GATEWAY_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time for which failed attempts are repeated. A running attempt has its own timeouts.
+const RETRY_PERIOD: Duration = Duration::from_secs(3);
+/// The same for the local mesh gateways, which reject the connection until they have received the
+/// new route.
+const GATEWAY_RETRY_PERIOD: Duration = Duration::from_secs(6);
+/// Maximum number of addresses in one race.
+const MAX_ADDRESSES: usize = 20;
 /// Hint appended to a failure at a local mesh gateway.
 const GATEWAY_HINT: &str = "; this is a local mesh gateway: check that it is running and can reach the addresses in the token";
-/// Hint appended if the outbound-only gateways failed.
-const OUTBOUND_HINT: &str = "This cluster reaches peers only through its outbound-only mesh gateways. Their logs have the cause, such as a proxy that is missing or rejects the password: run `sudo journalctl -u consul-gateway`, or read gateway.log.\n";
+/// Hint appended if an outbound-only gateway failed without a report.
+const OUTBOUND_HINT: &str = "; this is an outbound-only mesh gateway: check that it is running and that filters permit TLS server names that end in .consul, and see `sudo journalctl -u consul-gateway` or gateway.log";
+/// Hint appended if the secret was sent, but no response arrived.
+const NO_RESPONSE_HINT: &str = "The peer may have used the token. Repeat the command, and generate a new token if it is rejected.\n";
 /// Maximum number of characters of an address quoted in an error.
 const MAX_ADDRESS_CHARS: usize = 255;
 /// Timeout for the peer's response once connected.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Error for an address that points back to this server.
 const SELF_DIAL_MESSAGE: &str = "this address belongs to this server, not the other cluster; in the other cluster, generate a token with a reachable address, using -bind or -server-external-addresses";
 /// Hint appended when the connection is refused.
@@ -40,54 +50,29 @@ const REFUSED_HINT: &str =
 const FIREWALL_HINT: &str = ". Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
 /// Delay between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(150);
+/// Delay after an attempt that reached a forward proxy, which logs each one.
+const PROXY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An error from the secret exchange with one address.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+/// A failure of the request that has the secret.
 enum ExchangeError {
-    #[error("{TIMEOUT_MESSAGE}")]
-    Timeout,
-    /// A timeout behind a forward proxy, with the message that names it.
-    #[error("{0}")]
-    ProxyTimeout(String),
     /// The peer rejected the establishment secret, so other addresses need not be tried.
-    #[error("{0}")]
     Denied(String),
-    #[error("{0}")]
+    NoResponse(String),
     Other(String),
 }
 
-impl ExchangeError {
-    fn connect_timeout(target: &DialTarget) -> Self {
-        let Some(proxy) = target.proxy() else { return Self::Timeout };
-        Self::ProxyTimeout(format!(
-            "timed out; check that the proxy {} in HTTPS_PROXY can reach the address, or add it to \
-             NO_PROXY; {DIRECT_HINT}",
-            proxy.address()
-        ))
-    }
+struct Exchange<'a> {
+    peerings: &'a PeeringManager,
+    token: &'a PeeringToken,
+    /// The latest error by address. The key starts with `false` for gateways, to list them first.
+    failures: Mutex<BTreeMap<(bool, String), Failure>>,
 }
 
-impl From<ConnectError> for ExchangeError {
-    fn from(error: ConnectError) -> Self {
-        match error.finding {
-            _ if error.is_deadline_exceeded => Self::Timeout,
-            Finding::ConnectionRefused { .. } => Self::Other(format!("{error}{REFUSED_HINT}")),
-            _ => Self::Other(error.to_string()),
-        }
-    }
+struct Failure {
+    text: String,
+    /// `true` if the address must not be dialed again.
+    is_final: bool,
 }
-
-impl From<Status> for ExchangeError {
-    fn from(status: Status) -> Self {
-        match status.code() {
-            Code::PermissionDenied => Self::Denied(status.message().to_owned()),
-            _ => Self::Other(status.message().to_owned()),
-        }
-    }
-}
-
-/// The latest error at each address, and whether that is a local mesh gateway's.
-type Failures<'a> = Vec<(&'a str, bool, ExchangeError)>;
 
 /// Exchanges the token's establishment secret for a stream secret at the first address that
 /// responds. As in Consul, the token's addresses are dialed directly if the local mesh `gateways`
@@ -97,116 +82,176 @@ pub(super) async fn exchange_secret(
     token: &PeeringToken,
     gateways: &[Str],
 ) -> Result<Secret<String>, RpcError> {
-    let gateways: Vec<&str> = gateways.iter().map(|address| &**address).collect();
+    channel::FORWARD_PROXY.resume();
     let is_outbound = !gateways.is_empty() && are_only_route(&peerings.replica.store());
-    let direct = token.dial_addresses().iter().filter(|_| !is_outbound);
-    let direct: Vec<&str> = direct.map(String::as_str).collect();
-    let mut failures = Failures::new();
-    for (addresses, is_gateway) in [(gateways, true), (direct, false)] {
-        if let Some(secret) =
-            exchange_at_any(peerings, token, &addresses, is_gateway, &mut failures).await?
-        {
+    let direct = if is_outbound { &[] } else { token.dial_addresses() };
+    let direct: Vec<Str> = direct.iter().map(|address| address.as_str().into()).collect();
+    let exchange = Exchange { peerings, token, failures: Mutex::default() };
+    for (addresses, is_gateway) in [(gateways.to_vec(), true), (direct, false)] {
+        if let Some(secret) = exchange.at_any(addresses, is_gateway).await? {
             return Ok(secret);
         }
     }
-    let hint = if is_outbound { OUTBOUND_HINT } else { "" };
-    Err(RpcError::PeerUnreachable(format_failures(&failures) + hint))
+    Err(exchange.error(""))
 }
 
-/// Tries `addresses` in turn until one responds or the time is up.
-async fn exchange_at_any<'a>(
-    peerings: &PeeringManager,
-    token: &PeeringToken,
-    addresses: &[&'a str],
-    is_gateway: bool,
-    failures: &mut Failures<'a>,
-) -> Result<Option<Secret<String>>, RpcError> {
-    let timeout = if is_gateway { GATEWAY_TIMEOUT } else { TOTAL_TIMEOUT };
-    let deadline = rt::now() + timeout;
-    // Divide the total timeout among the addresses, so that an unresponsive address cannot use all
-    // of it.
-    let per_address = TOTAL_TIMEOUT / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
-    for &address in addresses.iter().cycle() {
-        let target = DialTarget {
-            address: address.to_owned(),
-            server_name: token.server_name.clone(),
-            ca_pems: token.ca.clone(),
-            is_local_gateway: is_gateway,
-            dial: peerings.replica.options().links.peer_dial.clone(),
-        };
-        let until = deadline.min(rt::now() + per_address);
-        let failure = match exchange_at_address(&target, token, until).await {
-            Ok(secret) => return Ok(Some(secret)),
-            Err(_) if is_local_address(peerings.replica.options(), address) => {
-                ExchangeError::Other(SELF_DIAL_MESSAGE.to_owned())
+impl Exchange<'_> {
+    /// Returns `None` if all addresses have failed without using the secret.
+    async fn at_any(
+        &self,
+        mut addresses: Vec<Str>,
+        is_local_gateway: bool,
+    ) -> Result<Option<Secret<String>>, RpcError> {
+        let PeeringToken { server_name, ca, .. } = self.token;
+        let until = rt::now() + if is_local_gateway { GATEWAY_RETRY_PERIOD } else { RETRY_PERIOD };
+        addresses.truncate(MAX_ADDRESSES);
+        loop {
+            let mut attempts = Vec::new();
+            for address in &addresses {
+                let to = DialAddress { address: address.clone(), is_local_gateway };
+                let target = DialTarget::new(&self.peerings.replica, &to, server_name, ca);
+                attempts.push(Box::pin(self.connect(target.for_operator(), until)));
             }
-            Err(ExchangeError::Denied(reason)) => {
-                return Err(RpcError::PermissionDenied(format!(
-                    "a new peering token must be generated: {reason}"
-                )));
+            let Some(Ok((target, client))) = race(attempts, ATTEMPT_DELAY).await else {
+                return Ok(None);
+            };
+            match Box::pin(send_secret(client, &target, self.token)).await {
+                Ok(secret) => return Ok(Some(secret)),
+                Err(_) if self.is_self(&target) => self.record(&target, SELF_DIAL_MESSAGE, true),
+                Err(ExchangeError::Denied(reason)) => {
+                    return Err(RpcError::PermissionDenied(format!(
+                        "a new peering token must be generated: {reason}"
+                    )));
+                }
+                Err(ExchangeError::NoResponse(text)) => {
+                    self.record(&target, &text, true);
+                    return Err(self.error(NO_RESPONSE_HINT));
+                }
+                Err(ExchangeError::Other(text)) => self.record(&target, &text, false),
             }
-            Err(error) => error,
-        };
-        // Keep only the latest error for each address. A timeout does not replace an earlier error,
-        // because the earlier error is more informative.
-        let is_known = failures.iter().any(|(failed, ..)| *failed == address);
-        let is_timeout = matches!(failure, ExchangeError::Timeout | ExchangeError::ProxyTimeout(_));
-        if !is_timeout || !is_known {
-            failures.retain(|(failed, ..)| *failed != address);
-            failures.push((address, is_gateway, failure));
+            if rt::now() + RETRY_INTERVAL >= until {
+                return Ok(None);
+            }
+            // The winner starts last in the next race.
+            addresses.sort_by_key(|address| **address == *target.address);
+            rt::sleep(RETRY_INTERVAL).await;
         }
-        if rt::now() + RETRY_INTERVAL >= deadline {
-            break;
-        }
-        rt::sleep(RETRY_INTERVAL).await;
     }
-    Ok(None)
+
+    /// Connects to one address, and records its errors. No attempt is repeated after `until`.
+    async fn connect(
+        &self,
+        target: DialTarget,
+        until: Instant,
+    ) -> Result<(DialTarget, PeerClient), ()> {
+        while !self.is_final(&target) {
+            let error = match channel::connect(&target).await {
+                Ok(client) => return Ok((target, client)),
+                Err(error) => error,
+            };
+            if self.is_self(&target) {
+                self.record(&target, SELF_DIAL_MESSAGE, true);
+            } else {
+                self.record(
+                    &target,
+                    &format!("{error}{}", hint(&target, &error)),
+                    error.is_rejected,
+                );
+            }
+            let delay = match error.finding {
+                Finding::LocalGatewayFailed { .. } | Finding::ProxyFailed { .. } => {
+                    PROXY_RETRY_INTERVAL
+                }
+                _ => RETRY_INTERVAL,
+            };
+            if error.is_rejected || rt::now() + delay >= until {
+                break;
+            }
+            rt::sleep(delay).await;
+        }
+        Err(())
+    }
+
+    fn is_self(&self, target: &DialTarget) -> bool {
+        is_local_address(self.peerings.replica.options(), &target.address)
+    }
+
+    fn is_final(&self, target: &DialTarget) -> bool {
+        self.failures.lock().get(&key(target)).is_some_and(|failure| failure.is_final)
+    }
+
+    fn record(&self, target: &DialTarget, text: &str, is_final: bool) {
+        self.failures.lock().insert(key(target), Failure { text: text.to_owned(), is_final });
+    }
+
+    /// Formats the failures in Consul's multi-error format.
+    fn error(&self, hint: &str) -> RpcError {
+        let failures = self.failures.lock();
+        let plural = if failures.len() == 1 { "error" } else { "errors" };
+        let mut text = format!("{} {plural} occurred:", failures.len());
+        for ((_, address), failure) in failures.iter() {
+            let address: String = address.chars().take(MAX_ADDRESS_CHARS).collect();
+            text.push_str("\n\t* failed to exchange peering secret through address \"");
+            text.push_str(&format!("{address}\": {}", failure.text));
+        }
+        RpcError::PeerUnreachable(format!("{text}\n\n{hint}"))
+    }
 }
 
-/// Exchanges the secret at one address. `until` limits only the connection attempt. The request
-/// itself has a separate timeout, because it consumes the token and abandoning it would lose the
-/// stream secret.
-async fn exchange_at_address(
+fn key(target: &DialTarget) -> (bool, String) {
+    (!target.is_local_gateway, target.address.clone())
+}
+
+fn hint(target: &DialTarget, error: &ConnectError) -> &'static str {
+    match error.finding {
+        // These errors have their own fix, and show that a local gateway runs.
+        Finding::LocalGatewayFailed { .. }
+        | Finding::ClockSkew { .. }
+        | Finding::CertificateExpired { .. }
+        | Finding::PeerStarting { .. } => "",
+        Finding::UntrustedCertificate { .. } if target.is_local_gateway => {
+            "; check that the token is current, and that nothing on the way intercepts TLS"
+        }
+        _ if target.report.is_some() => OUTBOUND_HINT,
+        _ if target.is_local_gateway => GATEWAY_HINT,
+        _ if error.is_deadline_exceeded => FIREWALL_HINT,
+        Finding::ConnectionRefused { .. } => REFUSED_HINT,
+        _ => "",
+    }
+}
+
+async fn send_secret(
+    mut client: PeerClient,
     target: &DialTarget,
     token: &PeeringToken,
-    until: Instant,
 ) -> Result<Secret<String>, ExchangeError> {
-    let connected = rt::timeout_at(until, channel::connect(target)).await;
-    let mut client = match connected.map_err(|_| ExchangeError::connect_timeout(target))? {
-        Ok(client) => client,
-        Err(error) if target.is_local_gateway => {
-            return Err(ExchangeError::Other(error.to_string()));
-        }
-        Err(error) => return Err(error.into()),
-    };
     let request = ExchangeSecretRequest {
         peer_id: token.peer_id.clone(),
         establishment_secret: token.establishment_secret.expose().clone(),
     };
     let reply = rt::timeout_at(rt::now() + RESPONSE_TIMEOUT, client.exchange_secret(request)).await;
-    let reply = reply.map_err(|_| ExchangeError::Timeout)??.into_inner();
-    if reply.stream_secret.is_empty() {
+    let reply = reply.map_err(|_| {
+        // Without TLS, nothing has shown yet that the peer is at this address.
+        ExchangeError::NoResponse(if target.ca_pems.is_empty() {
+            format!("{TIMEOUT_MESSAGE}{FIREWALL_HINT}")
+        } else {
+            "timed out waiting for the peer's response; run consul doctor there".to_owned()
+        })
+    })?;
+    let reply = reply.map_err(|status| {
+        let text = status.message().to_owned();
+        match status.code() {
+            Code::PermissionDenied => ExchangeError::Denied(text),
+            // Only a status that tonic derives from a transport error has a source.
+            _ if status.source().is_some() => ExchangeError::NoResponse(text),
+            _ => ExchangeError::Other(text),
+        }
+    })?;
+    let secret = reply.into_inner().stream_secret;
+    if secret.is_empty() {
         return Err(ExchangeError::Other(
             "the peer's response contains no stream secret".to_owned(),
         ));
     }
-    Ok(Secret::new(reply.stream_secret))
-}
-
-/// Formats the failures in Consul's multi-error format.
-fn format_failures(failures: &[(&str, bool, ExchangeError)]) -> String {
-    let plural = if failures.len() == 1 { "error" } else { "errors" };
-    let mut text = format!("{} {plural} occurred:", failures.len());
-    for (address, is_gateway, failure) in failures {
-        let address: String = address.chars().take(MAX_ADDRESS_CHARS).collect();
-        text.push_str("\n\t* failed to exchange peering secret through address \"");
-        text.push_str(&format!("{address}\": {failure}"));
-        if *is_gateway {
-            text.push_str(GATEWAY_HINT);
-        } else if *failure == ExchangeError::Timeout {
-            text.push_str(FIREWALL_HINT);
-        }
-    }
-    text.push_str("\n\n");
-    text
+    Ok(Secret::new(secret))
 }

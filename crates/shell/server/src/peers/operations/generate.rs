@@ -41,6 +41,9 @@ pub struct GenerateToken {
     /// Time within which the token must be used. A leader of an earlier release ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in: Option<Duration>,
+    /// The peer group to join. A leader of an earlier release ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Str>,
 }
 
 /// A peering token, with warnings for the operator.
@@ -65,6 +68,7 @@ pub(super) async fn check_request(
 ) -> Result<(Vec<String>, Vec<String>), RpcError> {
     let GenerateToken { peer_name, partition, meta, server_external_addresses, .. } = params;
     peerings.validate_peering_request(partition, peer_name, meta)?;
+    super::upgrade::check_group(params.group.as_deref())?;
     // Validate the addresses in the generating cluster, where the operator can fix them, rather
     // than failing later in the dialing cluster.
     if let Some(invalid) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
@@ -128,7 +132,7 @@ pub(crate) async fn generate_token(
     params: GenerateToken,
 ) -> Result<GeneratedToken, RpcError> {
     let (server_addresses, warnings) = check_request(peerings, &params).await?;
-    let GenerateToken { peer_name, partition, meta, server_external_addresses, expires_in } =
+    let GenerateToken { peer_name, partition, meta, server_external_addresses, expires_in, group } =
         params;
     let options = peerings.replica.options();
     let ca = peerings.ca.wait_for_ca().await?;
@@ -141,6 +145,7 @@ pub(crate) async fn generate_token(
         establishment: Secret::new(Uuid::new_v4().to_string()),
         expires_at: expires_in
             .map(|lifetime| expiry(peerings.replica.cluster_time().estimate, lifetime)),
+        group,
     };
     peerings.replica.commit(request, command).await?;
     tracing::info!("generated a peering token for {peer_name}");

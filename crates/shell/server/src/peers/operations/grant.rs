@@ -7,10 +7,11 @@ use mesh::peer_access::{EntryPlan, PeerAccess};
 use model::{
     PeerName, Secret, Str, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
+    peering::required_to_set_group,
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
-use state::{Command, RequestId, query};
+use state::{Command, RequestId, Store, group_membership, query};
 use troubleshoot::peerings::{AccessReport, AccessSubject};
 
 use super::generate::{GenerateToken, GeneratedToken, check_request, generate_token};
@@ -47,6 +48,9 @@ pub struct GrantedPeerAccess {
 pub struct AddPeerAccess {
     pub partition: Str,
     pub peer_name: PeerName,
+    /// The group that the peer is about to join, whose denials the plan must respect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Str>,
     pub access: PeerAccess,
     pub dry_run: bool,
 }
@@ -86,6 +90,7 @@ impl GrantPeerAccess {
         AddPeerAccess {
             partition: self.token.partition.clone(),
             peer_name: self.token.peer_name.clone(),
+            group: self.token.group.clone(),
             access: self.access.clone(),
             dry_run: self.dry_run,
         }
@@ -96,7 +101,11 @@ impl AddPeerAccess {
     pub(crate) fn required_permissions(&self) -> Required {
         let partition = &self.partition;
         let tenancy = Tenancy::of_partition(partition);
-        let peering = Permission::unnamed(Resource::Peering, Write, &tenancy);
+        let peering = if self.group.is_some() {
+            required_to_set_group(partition)
+        } else {
+            Permission::unnamed(Resource::Peering, Write, &tenancy)
+        };
         Required::All(vec![peering, self.access.required_permissions(partition)])
     }
 
@@ -146,6 +155,10 @@ impl AddPeerAccess {
             allows_by_default: options.links.allows_peers_by_default(),
         };
         let access = self.access.clone();
+        let store = Box::new(match &self.group {
+            Some(group) => group_membership::preview(&store, partition, &subject.peer, group),
+            None => Store::clone(&store),
+        });
         let planning = rt::run_blocking(move || {
             access.plan(&store, &subject.partition, &subject.peer).map(|plans| {
                 let report = subject.report(&store, &access, &plans);
@@ -196,7 +209,6 @@ mod tests {
     use std::{cell::RefCell, future::ready};
 
     use mesh::peer_access::parse_names;
-    use state::Store;
 
     use super::*;
 

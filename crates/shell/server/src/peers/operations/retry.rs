@@ -11,7 +11,7 @@ use crate::{
     RpcError,
     peers::{
         PeeringManager,
-        probe::{dial_now, is_responsive},
+        probe::{dial_now, is_responsive, retry_passwords},
         streams::Control,
     },
 };
@@ -54,6 +54,13 @@ pub(crate) async fn retry_peering(
             "the peering {name} was deleted or terminated; see {doctor}"
         )));
     }
+    // An open stream outlives a rejected password, which blocks only new connections.
+    if row.is_dialer() {
+        let reasons = Box::pin(retry_passwords(peerings, &row)).await;
+        if !reasons.is_empty() {
+            return Err(connect_error(name, &reasons));
+        }
+    }
     if peerings.streams.is_running(id) && is_responsive(peerings, id).await {
         return Ok(true);
     }
@@ -79,5 +86,9 @@ pub(crate) async fn retry_peering(
     let failures = peerings.streams.dial_failures(id);
     let reasons: Vec<String> =
         failures.iter().map(|failure| format!("{}: {}", failure.address, failure.text)).collect();
-    Err(RpcError::PeerUnreachable(format!("failed to connect to {name}: {}", reasons.join("; "))))
+    Err(connect_error(name, &reasons))
+}
+
+fn connect_error(name: &PeerName, reasons: &[String]) -> RpcError {
+    RpcError::PeerUnreachable(format!("failed to connect to {name}: {}", reasons.join("; ")))
 }

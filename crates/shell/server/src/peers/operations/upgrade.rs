@@ -1,11 +1,11 @@
-//! Tells an agent whether every future leader will honour the fields that 0.4.0 ignores.
+//! Tells an agent whether every future leader will honour the fields that earlier releases ignore.
 
 use std::time::Duration;
 
-use model::Str;
+use model::{Str, peering::validate_group};
 use raft::rt;
 use serde::{Deserialize, Serialize};
-use state::{TERMS_VERSION, TUNNELS_VERSION};
+use state::{PEER_GROUPS_VERSION, TERMS_VERSION, TUNNELS_VERSION};
 
 use crate::{RpcError, replica::Replica};
 
@@ -21,8 +21,27 @@ pub struct RequirePeeringUpgrade {
     pub partition: Str,
 }
 
+/// Like [`RequirePeeringUpgrade`], for peer groups.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RequirePeerGroups {
+    pub partition: Str,
+}
+
+impl RequirePeerGroups {
+    pub(crate) async fn run(self, replica: &Replica) -> Result<(), RpcError> {
+        require_version(replica, PEER_GROUPS_VERSION).await
+    }
+}
+
+pub(super) fn check_group(group: Option<&str>) -> Result<(), RpcError> {
+    group.map_or(Ok(()), validate_group).map_err(|it| RpcError::InvalidRequest(it.to_string()))
+}
+
 pub(crate) async fn require_peering_upgrade(replica: &Replica) -> Result<(), RpcError> {
-    let required = TERMS_VERSION.max(TUNNELS_VERSION);
+    require_version(replica, TERMS_VERSION.max(TUNNELS_VERSION)).await
+}
+
+async fn require_version(replica: &Replica, required: u32) -> Result<(), RpcError> {
     let agreed = replica.wait_for_apply_version(required);
     drop(rt::timeout_at(rt::now() + AGREEMENT_TIMEOUT, agreed).await);
     let version = replica.store().apply_version();

@@ -155,6 +155,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(NodesByDistance { tenancy: tenancy(), from: "node-1".into(), nodes });
     checker.check(ImportQuotaGet);
     checker.check(PeeringTermsGet { partition: default_name(), name: peer() });
+    checker.check(PeerGroupGet { partition: default_name(), name: "group:shops".into() });
     checker.check(PeeringTermsList { partition: default_name() });
     checker.check(ExcludedHosts);
     checker.check(HostList { partition: default_name() });

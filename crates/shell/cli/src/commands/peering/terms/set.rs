@@ -3,7 +3,7 @@
 use model::peering::{PeeringTerms, parse_end_date};
 
 use crate::client::flags::{ClientFlags, FlagGroups};
-use crate::commands::peering::{NAME_HELP, require_flag};
+use crate::commands::peering::{NAME_HELP, group, require_flag};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report};
@@ -16,6 +16,7 @@ const UNSET: &str = "unset";
 pub(crate) struct Set {
     http: ClientFlags,
     name: String,
+    group: Option<String>,
     ends: Option<String>,
     imports: Vec<String>,
     import_all: bool,
@@ -35,7 +36,7 @@ impl Subcommand for Set {
              peering:write.",
             "$ consul peering terms set -name cluster-02 -ends 2030-06-30 -max-rate 200",
             "$ consul peering terms set -name cluster-02 -import api -import billing",
-            "The value unset removes an end date or a limit:",
+            "The value unset removes an end date, a limit or the membership of a group:",
             "$ consul peering terms set -name cluster-02 -ends unset",
         ],
     };
@@ -43,6 +44,7 @@ impl Subcommand for Set {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.string(&mut self.name, "name", NAME_HELP);
+        set.optional_string(&mut self.group, "group", "name", group::HELP);
         let ends = "Time at which the peering is suspended, in RFC 3339. A date alone, such as \
                     2030-06-30, is the start of that day in UTC.";
         set.optional_string(&mut self.ends, "ends", "date", ends);
@@ -66,7 +68,17 @@ impl Subcommand for Set {
         let name = require_flag(&self.name, "name")?;
         self.check_flags()?;
         let client = call.client(&self.http)?;
-        super::update(&client, name, |terms| self.apply(terms)).await
+        let Some(flag) = self.group.as_deref() else {
+            return super::update(&client, name, |terms| self.apply(terms)).await;
+        };
+        let joined = (flag != UNSET).then_some(flag);
+        group::check_flag(&client, name, "", joined).await?;
+        let warnings = group::set(&client, name, joined).await?;
+        let text = match joined {
+            Some(group) => format!("{name} is a member of group:{group}"),
+            None => format!("{name} is in no group"),
+        };
+        Ok(Report::line(text).warnings(warnings.iter().map(String::as_str)))
     }
 }
 
@@ -76,8 +88,14 @@ impl Set {
         let has_term =
             [&self.ends, &self.max_rate, &self.max_connections].into_iter().any(Option::is_some)
                 || self.hide_instances.is_some();
+        // They are two writes, and either can widen the peer's access if the other fails.
+        if self.group.is_some() && (has_term || lists.contains(&true)) {
+            return Err(Failure::new(
+                "-group cannot be combined with a term; set each in a command of its own",
+            ));
+        }
         match lists.into_iter().filter(|is_set| *is_set).count() {
-            0 if !has_term => {
+            0 if !has_term && self.group.is_none() => {
                 Err(Failure::new("Specify a term to change; see consul peering terms set -help"))
             }
             0 | 1 => Ok(()),

@@ -1,0 +1,80 @@
+//! Findings about peer groups, and the description of what a member inherits.
+
+use model::{
+    Str,
+    peering::{Diagnosis, Finding, Peering, Verdict},
+};
+use state::{Reader, peer_groups};
+
+use super::{
+    Findings,
+    exports::Exports,
+    report::{Report, join_names, pluralize},
+    status::{label, status},
+};
+use crate::{
+    groups::{self, ExportConsumers},
+    report::{Code, Finding as Hop, Status},
+};
+
+/// Warns of a membership without effect, which a misspelled name causes.
+pub(super) fn add_findings(reader: &Reader<'_>, found: &mut Findings<'_>) {
+    let partition = found.context.partition;
+    if let Some(group) = peer_groups::group_of(reader, partition, found.context.peer)
+        && !peer_groups::is_named(reader, partition, &group)
+    {
+        let summary = format!("it is in group:{group}, which no export, intention or terms name");
+        found.add_coded(&Hop::new(Code::PeeringGroupUnused, summary), false);
+    }
+}
+
+pub(super) fn describe(reader: &Reader<'_>, peering: &Peering, exports: &Exports) -> Vec<String> {
+    let Peering { partition, name, .. } = peering;
+    let Some(group) = groups::of_peer(reader, partition, name) else { return Vec::new() };
+    let mut lines = groups::describe(reader, partition, name);
+    let consumers = ExportConsumers::read(reader, partition);
+    let inherited: Vec<_> = exports.keys().filter(|it| consumers.lists(it, &group)).collect();
+    if !inherited.is_empty() {
+        lines.push(format!("Exports: {} (from {group})", join_names(inherited.into_iter())));
+    }
+    lines
+}
+
+/// Summarizes the diagnoses of a group's members, and has the findings of the worst one.
+pub fn diagnose_group(partition: &Str, name: &Str, mut members: Vec<Diagnosis>) -> Diagnosis {
+    members.sort_by_cached_key(|it| std::cmp::Reverse(status(it).severity()));
+    let faulty: Vec<_> = members.iter().filter(|it| status(it) != Status::Ok).collect();
+    let mut findings = faulty.first().map(|it| it.findings.clone()).unwrap_or_default();
+    let report = if members.is_empty() {
+        let hop = Hop::new(Code::PeeringGroupEmpty, "the group has no members");
+        let code = hop.code.as_str().into();
+        findings.push(Finding::Coded { code, reason: hop.summary.clone(), is_broken: false });
+        Report::of(&hop)
+    } else {
+        let lines = members.iter().map(|it| format!("{}  {}  {}", it.name, label(it), it.summary));
+        let count = pluralize(members.len(), "member");
+        Report::new(format!("{count}, {} with findings", faulty.len())).with_lines(lines)
+    };
+    let verdict = if members.is_empty() {
+        // A check of a misspelled name must not pass.
+        Verdict::Missing
+    } else if members.iter().all(|it| it.verdict.is_healthy()) {
+        Verdict::Ok
+    } else {
+        Verdict::Impaired
+    };
+    Diagnosis {
+        name: name.clone(),
+        partition: partition.clone(),
+        verdict,
+        summary: report.summary,
+        details: report.details,
+        steps: Vec::new(),
+        findings,
+        state: None,
+        addresses: Vec::new(),
+        broken_for_ms: None,
+        imported: Vec::new(),
+        exported: Vec::new(),
+    }
+}

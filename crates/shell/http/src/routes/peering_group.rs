@@ -1,0 +1,111 @@
+//! `/v1/operator/peering-group`: the membership of peer groups. It is separate from the terms, so
+//! that a client which replaces those cannot remove it.
+
+use http::Method;
+use model::{
+    PeerName, Str,
+    peering::{GroupStatus, group_reference, validate_group},
+};
+use server::{RequirePeerGroups, RpcError};
+use state::{Command, query};
+use syntax::decoder::Fields;
+
+use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+/// `GET`, `PUT`, `DELETE /v1/operator/peering-group/NAME`
+pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
+    call.require_datacenter()?;
+    let name = PeerName::from(call.required_suffix("Must specify the name of a peer.")?).folded();
+    let partition = call.partition()?;
+    let group = if call.method == Method::PUT {
+        let read = |fields: &mut Fields<'_, '_>| fields.text("Group");
+        Some(call.decode_body("Error parsing the peer group: ", read)?)
+    } else if call.method == Method::DELETE {
+        None
+    } else {
+        // An unknown name is not an error, so that status 404 identifies an agent without groups.
+        let query = query::PeerGroupGet { partition, name };
+        let (status, meta) = call.read(&query).await?.into_parts();
+        return Ok(call.json(&status)?.with_meta(&meta));
+    };
+    let warnings = Box::pin(prepare(&call, &partition, &name, group.as_ref())).await?;
+    let command = Command::PeerGroupPut { partition, name: name.clone(), group };
+    if !call.apply_command(command).await?.is_success() {
+        return Err(HttpError::bad_request(format!(
+            "there is no peering {name:?}, or it has ended; pass -group to `consul peering \
+             generate-token` or `consul peering establish`"
+        )));
+    }
+    Ok(warnings.iter().fold(call.json(&true)?, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Reads the optional `Group` of a request that creates a peering.
+pub(super) fn read_field(fields: &mut Fields<'_, '_>) -> Option<Str> {
+    Some(fields.text("Group")).filter(|group| !group.is_empty())
+}
+
+/// Checks the `Group` of a request that creates a peering, and returns the warnings.
+pub(super) async fn before_peering(
+    call: &Call,
+    partition: &Str,
+    name: &PeerName,
+    group: Option<&Str>,
+) -> Result<Vec<String>, HttpError> {
+    if group.is_some() {
+        // Apply `block_endpoints`, or the request would bypass it.
+        let path = format!("/v1/operator/peering-group/{name}");
+        if call.api.agent().startup_config().http_access.blocks(path.as_bytes()) {
+            return Err(HttpError::blocked());
+        }
+        return prepare(call, partition, name, group).await;
+    }
+    let GroupStatus { group, former_group, .. } = status(call, partition, name).await;
+    let current = group.map(|group| format!("{name} stays in group:{group}"));
+    let former = former_group.map(|group| {
+        format!(
+            "{name} left group:{group} when its peering ended, so that group's terms and denials \
+             do not apply; add it with `consul peering terms set -group`"
+        )
+    });
+    Ok(current.into_iter().chain(former).collect())
+}
+
+/// Fails unless the caller and the servers can set a peer's group. Returns the warnings.
+async fn prepare(
+    call: &Call,
+    partition: &Str,
+    name: &PeerName,
+    group: Option<&Str>,
+) -> Result<Vec<String>, HttpError> {
+    if let Some(group) = group {
+        validate_group(group).map_err(|error| HttpError::bad_request(error.to_string()))?;
+    }
+    // A leader of 0.5.0 cannot decode the operation, which is an invalid request too.
+    match call.operate(RequirePeerGroups { partition: partition.clone() }).await {
+        Err(RpcError::InvalidRequest(cause)) => {
+            return Err(HttpError::bad_request(format!(
+                "peer groups need Proconsul 0.6.0 or later on all servers, without \
+                 raft_max_apply_version; finish the upgrade. Nothing was changed. Cause: {cause}"
+            )));
+        }
+        result => result?,
+    }
+    let mut warnings = Vec::new();
+    if let Some(left) = status(call, partition, name).await.group.filter(|it| Some(it) != group) {
+        warnings.push(format!("{name} leaves group:{left}, whose terms and denials stop applying"));
+    }
+    if let Some(group) = group {
+        let joined = status(call, partition, &group_reference(group)).await;
+        warnings.extend(joined.warning().filter(|_| joined.unused));
+        let notice = joined.terms.and_then(|terms| terms.period().notice(call.cluster().now()));
+        warnings.extend(notice.map(|notice| format!("in group:{group}, the peering {notice}")));
+    }
+    Ok(warnings)
+}
+
+/// Reads a status for a warning. An error yields no group, as a server of 0.5.0 has none.
+pub(super) async fn status(call: &Call, partition: &Str, name: &PeerName) -> GroupStatus {
+    let query = query::PeerGroupGet { partition: partition.clone(), name: name.clone() };
+    let read = Box::pin(call.read_non_blocking(&query)).await;
+    read.ok().and_then(|read| read.into_parts().0).unwrap_or_default()
+}
