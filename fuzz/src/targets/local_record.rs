@@ -1,7 +1,7 @@
-//! Fuzzes the agent's persisted service, check and check state files (`agent::local`), including
+//! Fuzzes the agent's persisted service, check and check state files (`local_state`), including
 //! Consul's formats.
 
-use agent::local::records::{RecordKind, reencode};
+use local_state::records::{RecordKind, reencode};
 
 use crate::invariant;
 

@@ -29,6 +29,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, poll_fn},
 };
+use local_state::Local;
 use mesh::planner::Implementation;
 use metrics::Metrics;
 use model::{Caller, Scope, Secret, Str, acl::ANONYMOUS_SECRET};
@@ -59,7 +60,6 @@ use self::{
     reports::ReportService,
 };
 use crate::{
-    local::Local,
     net::{
         connections::Connections,
         grpc::admission::{Admission, GrpcCall},

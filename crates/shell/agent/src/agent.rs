@@ -37,6 +37,7 @@ use std::{
 
 use config::{AgentArgs, AgentConfig};
 use futures_util::future::BoxFuture;
+use local_state::Local;
 use metrics::Metrics;
 use model::{Caller, Timestamp};
 use parking_lot::Mutex;
@@ -52,7 +53,6 @@ use crate::{
     ads::StreamCounts,
     backups::Backups,
     cutover::coordinator::Coordinator,
-    local::Local,
     net::{
         dns::DnsServer, grpc::availability::Availability, rate_limiter::RateLimiter,
         socket_files::SocketFiles,

@@ -2,6 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use local_state::{
+    Author, Catalog, CatalogRows, Local, Registrant, Source, WriteError, WriteResult,
+};
 use model::{
     Caller, ConfigEntry, Node, NodeName, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
     tenancy::ALL_NAMESPACES, tenancy_version::TenancyVersion,
@@ -10,10 +13,7 @@ use parking_lot::Mutex;
 use server::{ClusterClient, ReadOptions, RpcError};
 use state::{ApplyError, Command, gateway_verification::registered_gateways, query};
 
-use crate::{
-    AgentTokens,
-    local::{Author, Catalog, CatalogRows, Local, Registrant, Source, WriteError, WriteResult},
-};
+use crate::AgentTokens;
 
 /// Maximum wait time of the blocking query for config entries.
 const MAX_QUERY_WAIT: Duration = Duration::from_secs(600);

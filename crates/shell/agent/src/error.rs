@@ -112,10 +112,10 @@ pub enum StartError {
     Config(#[from] config::ConfigError),
     /// A service or check from a configuration file cannot be registered.
     #[error(transparent)]
-    Registration(#[from] crate::local::FileRegistrationError),
+    Registration(#[from] local_state::FileRegistrationError),
     /// Persisted services and checks cannot be restored.
     #[error(transparent)]
-    Local(#[from] crate::local::OpenError),
+    Local(#[from] local_state::OpenError),
 }
 
 fn bind_remedy(setting: &str, address: &str, cause: &io::Error) -> String {

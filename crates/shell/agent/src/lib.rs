@@ -5,8 +5,8 @@
 //! by another crate, on the returned [`ApiListeners`]. Cluster state is accessed through
 //! [`Agent::cluster`].
 //!
-//! - [`local`] persists this node's services and checks and syncs them to the catalog
-//!   (anti-entropy).
+//! - The [`local_state`] crate persists this node's services and checks and syncs them to the
+//!   catalog (anti-entropy).
 //! - [`watches`] runs the configured watches.
 //! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
 //! - `identity` obtains and renews the agent's certificate, and `tls` holds what is in use.
@@ -44,7 +44,6 @@ mod system;
 mod telemetry;
 mod tls;
 
-pub mod local;
 pub mod metrics_backend;
 pub mod watches;
 pub mod xds_access;

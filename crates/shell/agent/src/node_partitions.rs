@@ -7,14 +7,12 @@ use std::{
     time::Duration,
 };
 
+use local_state::leave_partition_commands;
 use model::{Caller, Node, Scope, Str, catalog::Deregistration, tenancy::default_name};
 use server::{ClusterClient, RpcError};
 use state::Command;
 
-use crate::{
-    AgentTokens, StartError, cluster_catalog::read_node_rows, local::leave_partition_commands,
-    storage::small_file,
-};
+use crate::{AgentTokens, StartError, cluster_catalog::read_node_rows, storage::small_file};
 
 /// Delay between deregistration attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
 //! ACL checks for the endpoints that the agent serves locally. All other requests are authorized by
 //! the cluster client.
 
+use local_state::has_server_id;
 use model::{
     Caller, HealthCheck, NodeName, Str, Tenancy,
     acl::{
@@ -12,7 +13,7 @@ use model::{
 };
 use server::RpcError;
 
-use crate::{Agent, local::has_server_id};
+use crate::Agent;
 
 /// An agent-local action that requires a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! HTTP errors, and the mapping from internal errors to status codes and messages.
 
-use agent::local::LocalError;
 use http::StatusCode;
+use local_state::LocalError;
 use server::RpcError;
 use state::{AclApplyError, ApplyError, validation::ValidationError};
 use syntax::filter::FilterError;

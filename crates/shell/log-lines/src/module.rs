@@ -9,6 +9,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("agent", "agent"),
     ("checks", "agent"),
     ("proxy_config", "agent"),
+    ("local_state", "agent"),
     ("consul", "agent"),
     ("http_api", "agent.http"),
     ("serf::wan", "agent.serf.wan"),
@@ -50,7 +51,7 @@ mod tests {
     fn maps_module_paths_to_consul_logger_names() {
         for (path, expected) in [
             ("agent", "agent"),
-            ("agent::local::sync", "agent"),
+            ("local_state::sync", "agent"),
             ("agent::net::dns::udp", "agent.dns"),
             ("agent::tls::expiry", "agent.tlsutil"),
             ("http_api::dispatch", "agent.http"),

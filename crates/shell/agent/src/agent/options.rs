@@ -8,7 +8,7 @@ use metrics::Metrics;
 use model::{Node, Str, release::COMPATIBLE_VERSION};
 use server::{Bootstrap, ClientOptions, ClusterLinks, RpcLimits, ServerOptions};
 
-use crate::{local, net::dns, tls::rpc::RpcTls};
+use crate::{net::dns, tls::rpc::RpcTls};
 
 pub(super) fn server_options(
     config: &AgentConfig,
@@ -146,8 +146,12 @@ pub(super) fn dns_settings(config: &AgentConfig) -> dns::Settings {
     }
 }
 
-pub(super) fn local_settings(config: &AgentConfig, node_id: &str, tls: RpcTls) -> local::Settings {
-    local::Settings {
+pub(super) fn local_settings(
+    config: &AgentConfig,
+    node_id: &str,
+    tls: RpcTls,
+) -> local_state::Settings {
+    local_state::Settings {
         node: local_node(config, node_id),
         data_dir: config.data_dir.clone(),
         checks: config.checks.clone(),

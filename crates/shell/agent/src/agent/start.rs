@@ -8,6 +8,7 @@ use std::{
 use config::{AgentArgs, AgentConfig, FileDefinitions};
 use failures::Failure;
 use futures_util::future::BoxFuture;
+use local_state::{Local, LocalError};
 use metrics::Metrics;
 use parking_lot::Mutex;
 use pki::ListenerTls;
@@ -33,7 +34,6 @@ use crate::{
     cutover::coordinator::Coordinator,
     dataplane::Dataplane,
     identity::{agent_ca::ManagedFiles, auto_config},
-    local::{Local, LocalError},
     net::{
         dns::{self, DnsContext, DnsSockets},
         grpc::{Grpc, admission::Admission, availability::Availability},

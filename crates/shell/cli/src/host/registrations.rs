@@ -13,7 +13,7 @@ pub(crate) struct Registrations {
 }
 
 impl Registrations {
-    /// Reads the files that `crates/shell/agent/src/local/registry_files.rs` writes.
+    /// Reads the files that `crates/shell/local-state/src/registry_files.rs` writes.
     pub(crate) fn read(host: &Host) -> Self {
         const NESTED: &str = "namespaces";
         let services = host.data.subdirectory("services");

@@ -1,6 +1,7 @@
 //! `/v1/agent/…`: endpoints that inspect and control the local agent.
 
-use agent::{AgentAction, AgentTokenKind, local::Maintenance};
+use agent::{AgentAction, AgentTokenKind};
+use local_state::Maintenance;
 use model::{Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
 
 use super::acl::require_acls_enabled;

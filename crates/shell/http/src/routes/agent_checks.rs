@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use agent::local::{LocalError, Source};
+use local_state::{LocalError, Source};
 use model::{
     Caller, CheckStatus, HealthCheck, Scope,
     agent::{CheckDefinition, ScopedId},

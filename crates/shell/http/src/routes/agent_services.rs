@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use agent::{
-    AgentAction,
-    local::{RegisterOptions, Source},
-};
+use agent::AgentAction;
+use local_state::{RegisterOptions, Source};
 use model::{
     Caller, Scope, Tenancy,
     agent::{AgentService, ScopedId, ServiceDefinition},
