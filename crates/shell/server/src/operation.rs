@@ -7,6 +7,7 @@
 
 mod auto_config;
 mod coordinates;
+mod handler;
 mod inspect_removal;
 mod intention;
 mod join;
@@ -20,16 +21,13 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use model::{
-    Session, Str, Tenancy,
-    acl::{
-        Access::{Read, Write},
-        Permission, Required, Resource, Token,
-    },
+    Session, Str,
+    acl::{Required, Token},
     join::{HostId, HostRemoval, HostToken, JoinRequest, JoinResponse, JoinToken, JoinTokenInfo},
     peering::Diagnosis,
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, RequestId, Store, peer_groups::group_of};
+use state::{RequestId, Store};
 use troubleshoot::destination::{Facts, NoReply, Reachability};
 
 use crate::{
@@ -38,7 +36,7 @@ use crate::{
         AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
         SetAclObject, SetToken, TokenWriter,
     },
-    agent_ca::{self, InspectAgentCa, RotateAgentCa},
+    agent_ca::{InspectAgentCa, RotateAgentCa},
     ca::{CaManager, SetCa, SetVaultCa, SignLeaf, SignedLeaf},
     forward::Effect,
     keyring::{ChangeKeyring, KeyringChanged},
@@ -51,9 +49,7 @@ use crate::{
         operations::{
             AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish,
             GenerateToken, GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer,
-            RequestProof, RequirePeerGroups, RequirePeeringUpgrade, RetryPeering, delete_peering,
-            diagnose_peerings, establish, generate_token, inquire_of_peer, request_proof,
-            require_peering_upgrade, retry_peering,
+            RequestProof, RequirePeerGroups, RequirePeeringUpgrade, RetryPeering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -61,10 +57,7 @@ use crate::{
     sessions::{CreateSession, RenewSession, SessionManager},
     standby::{BeginRollback, CancelRollback, Standby},
 };
-use auto_config::auto_configure;
-use intention::change_intention;
-use prepared_query::set_prepared_query;
-use servers::{compare_state, remove_server, transfer_leadership};
+use handler::{Handler, Origin};
 
 pub use auto_config::{AutoConfigure, AutoConfigured};
 pub(crate) use coordinates::CoordinateBatcher;
@@ -100,6 +93,34 @@ macro_rules! operations {
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum Outcome {
             $($name($outcome),)*
+        }
+
+        impl Operation {
+            /// Returns the consequence of running the operation twice under one request ID.
+            pub(crate) const fn effect(&self) -> Effect {
+                match self {
+                    $(Self::$name(_) => <$name as Handler>::EFFECT,)*
+                }
+            }
+
+            /// Returns the permissions that the operation requires, given the state in `store`.
+            pub fn required_permissions(&self, store: &Store) -> Required {
+                match self {
+                    $(Self::$name(params) => Handler::permissions(params, store),)*
+                }
+            }
+
+            async fn dispatch(
+                self,
+                leader: &OperationRouter,
+                origin: Origin,
+            ) -> Result<Outcome, RpcError> {
+                match self {
+                    $(Self::$name(params) => {
+                        Handler::handle(params, leader, origin).await.map(Outcome::$name)
+                    })*
+                }
+            }
         }
 
         $(
@@ -214,55 +235,6 @@ operations! {
 }
 
 impl Operation {
-    /// Returns the consequence of running the operation twice under one request ID.
-    pub(crate) const fn effect(&self) -> Effect {
-        match self {
-            Self::RequestProof(_)
-            | Self::RequirePeeringUpgrade(_)
-            | Self::RequirePeerGroups(_)
-            | Self::DiagnosePeerings(_)
-            | Self::InquireOfPeer(_)
-            | Self::DialFromGateways(_)
-            | Self::RetryPeering(_)
-            | Self::InspectAgentCa(_)
-            | Self::ChangeKeyring(_)
-            | Self::InspectRemoval(_)
-            | Self::RenewSession(_)
-            | Self::UpdateCoordinate(_)
-            | Self::ReportProxies(_)
-            | Self::SignLeaf(_)
-            | Self::ApproveServer(_)
-            | Self::CompareState(_)
-            | Self::BeginOidc(_) => Effect::None,
-            Self::GenerateToken(_)
-            | Self::GrantPeerAccess(_)
-            | Self::AddPeerAccess(_)
-            | Self::Establish(_)
-            | Self::DeletePeering(_)
-            | Self::ChangeIntention(_)
-            | Self::SetCa(_)
-            | Self::SetVaultCa(_)
-            | Self::RotateAgentCa(_)
-            | Self::CreateSession(_)
-            | Self::SetPreparedQuery(_)
-            | Self::SetAclObject(_)
-            | Self::SetToken(_)
-            | Self::BeginRollback(_)
-            | Self::CancelRollback(_)
-            | Self::BootstrapAcl(_)
-            | Self::AutoConfigure(_)
-            | Self::CreateJoinToken(_)
-            | Self::RotateHostTokens(_)
-            | Self::JoinRequest(_)
-            | Self::IssueHostTokens(_)
-            | Self::RemoveHost(_)
-            | Self::ChangeOwnHost(_)
-            | Self::LogIn(_) => Effect::Deduplicated,
-            // These change Raft itself, where no reply is cached.
-            Self::RemoveServer(_) | Self::TransferLeadership(_) => Effect::Unrepeatable,
-        }
-    }
-
     /// Names the credential that another system accepts only once, if the operation presents one.
     pub(crate) const fn one_time_credential(&self) -> Option<&'static str> {
         match self {
@@ -271,78 +243,6 @@ impl Operation {
                 Some("authorization code")
             }
             _ => None,
-        }
-    }
-
-    /// Returns the permissions that the operation requires, given the state in `store`.
-    pub fn required_permissions(&self, store: &Store) -> Required {
-        let peering_permission = |access, partition: &Str| {
-            Permission::unnamed(Resource::Peering, access, &Tenancy::of_partition(partition))
-        };
-        match self {
-            Self::GenerateToken(GenerateToken { partition, peer_name, group, .. })
-            | Self::Establish(Establish { partition, peer_name, group, .. }) => {
-                // A member's new token can put another cluster in its place, and so in its group.
-                if group.is_some() || group_of(&Reader::new(store), partition, peer_name).is_some()
-                {
-                    model::peering::required_to_set_group(partition)
-                } else {
-                    peering_permission(Write, partition)
-                }
-            }
-            Self::RequirePeerGroups(it) => model::peering::required_to_set_group(&it.partition),
-            Self::GrantPeerAccess(request) => Required::All(vec![
-                Self::from(request.token.clone()).required_permissions(store),
-                request.required_permissions(),
-            ]),
-            Self::AddPeerAccess(request) => request.required_permissions(),
-            Self::RequirePeeringUpgrade(request) => peering_permission(Write, &request.partition),
-            // Checking the freshness of imported data requires only read access to the peering.
-            Self::RequestProof(request) => peering_permission(Read, &request.partition),
-            Self::DiagnosePeerings(request) => request.required_permissions(),
-            Self::DialFromGateways(request) => request.required_permissions(),
-            Self::InquireOfPeer(request) => request.required_permissions(),
-            Self::RetryPeering(request) => peering_permission(Write, &request.partition),
-            Self::DeletePeering(request) => peering_permission(Write, &request.partition),
-            Self::ChangeIntention(request) => request.required_permissions(store),
-            Self::CreateSession(request) => request.required_permissions(),
-            Self::RenewSession(request) => request.required_permissions(store),
-            Self::SetPreparedQuery(request) => request.required_permissions(store),
-            Self::UpdateCoordinate(request) => request.required_permissions(),
-            Self::ReportProxies(request) => request.required_permissions(),
-            Self::SignLeaf(request) => request.required_permissions(),
-            Self::SetAclObject(request) => request.required_permissions(),
-            Self::SetToken(request) => request.required_permissions(),
-            Self::BeginRollback(_) | Self::CancelRollback(_) => {
-                let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
-                Required::All(vec![write(Resource::Operator), write(Resource::Acl)])
-            }
-            Self::ChangeKeyring(_) => {
-                Permission::unnamed(Resource::Keyring, Write, &Tenancy::default())
-            }
-            Self::InspectAgentCa(_) => {
-                Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
-            }
-            Self::ApproveServer(_) | Self::RotateAgentCa(_) | Self::CompareState(_) => {
-                Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
-            }
-            // No ACL permission is needed: bootstrap succeeds only once, and the others carry
-            // their own credential.
-            Self::BootstrapAcl(_)
-            | Self::LogIn(_)
-            | Self::BeginOidc(_)
-            | Self::JoinRequest(_)
-            | Self::AutoConfigure(_) => Required::Nothing,
-            Self::RotateHostTokens(request) => request.required_permissions(),
-            Self::CreateJoinToken(request) => request.required_permissions(),
-            Self::IssueHostTokens(request) => request.required_permissions(),
-            Self::ChangeOwnHost(request) => request.required_permissions(),
-            Self::InspectRemoval(request) => request.required_permissions(),
-            Self::RemoveHost(request) => request.required_permissions(store),
-            Self::SetVaultCa(request) => request.required_permissions(store.ca_state().as_deref()),
-            Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
-                Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
-            }
         }
     }
 }
@@ -375,127 +275,7 @@ impl OperationRouter {
         host: Option<HostId>,
         operation: Operation,
     ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
-        Box::pin(self.dispatch(request, host, operation))
-    }
-
-    async fn dispatch(
-        &self,
-        request: RequestId,
-        host: Option<HostId>,
-        operation: Operation,
-    ) -> Result<Outcome, RpcError> {
-        let Self { replica, peerings, logins, tokens, ca, proxies, .. } = self;
-        Ok(match operation {
-            Operation::GenerateToken(params) => {
-                Outcome::GenerateToken(generate_token(peerings, request, params).await?)
-            }
-            Operation::GrantPeerAccess(params) => {
-                Outcome::GrantPeerAccess(params.run(peerings, request).await?)
-            }
-            Operation::AddPeerAccess(params) => Outcome::AddPeerAccess(params.run(peerings).await?),
-            Operation::Establish(params) => {
-                Outcome::Establish(establish(peerings, request, params).await?)
-            }
-            Operation::RequirePeeringUpgrade(_) => {
-                Outcome::RequirePeeringUpgrade(require_peering_upgrade(replica).await?)
-            }
-            Operation::RequirePeerGroups(it) => Outcome::RequirePeerGroups(it.run(replica).await?),
-            Operation::RequestProof(it) => Outcome::RequestProof(request_proof(peerings, &it)),
-            Operation::DiagnosePeerings(params) => {
-                Outcome::DiagnosePeerings(diagnose_peerings(peerings, params).await?)
-            }
-            Operation::InquireOfPeer(params) => {
-                Outcome::InquireOfPeer(inquire_of_peer(peerings, params).await)
-            }
-            Operation::DialFromGateways(params) => {
-                Outcome::DialFromGateways(params.run(peerings, host).await)
-            }
-            Operation::RetryPeering(params) => {
-                Outcome::RetryPeering(retry_peering(peerings, params).await?)
-            }
-            Operation::DeletePeering(params) => {
-                Outcome::DeletePeering(delete_peering(peerings, request, params).await?)
-            }
-            Operation::ChangeIntention(params) => {
-                Outcome::ChangeIntention(change_intention(replica, request, params).await?)
-            }
-            Operation::CreateSession(params) => {
-                Outcome::CreateSession(self.sessions.create_session(request, params).await?)
-            }
-            Operation::RenewSession(params) => {
-                Outcome::RenewSession(self.sessions.renew_session(params).await?)
-            }
-            Operation::SetPreparedQuery(params) => {
-                Outcome::SetPreparedQuery(set_prepared_query(replica, request, params).await?)
-            }
-            Operation::UpdateCoordinate(params) => {
-                Outcome::UpdateCoordinate(self.coordinates.update(replica, request, params).await?)
-            }
-            Operation::ReportProxies(params) => Outcome::ReportProxies(proxies.report(params)?),
-            Operation::SetCa(params) => Outcome::SetCa(ca.set_ca(request, params).await?),
-            Operation::SetVaultCa(vault) => Outcome::SetVaultCa(ca.set_ca(request, vault.0).await?),
-            Operation::InspectAgentCa(_) => {
-                Outcome::InspectAgentCa(agent_ca::inspect(replica).await?)
-            }
-            Operation::RotateAgentCa(_) => {
-                Outcome::RotateAgentCa(agent_ca::rotate(replica, request).await?)
-            }
-            Operation::SignLeaf(params) => Outcome::SignLeaf(ca.sign_leaf(params, host).await?),
-            Operation::ChangeKeyring(params) => {
-                Outcome::ChangeKeyring(Box::pin(params.run(replica)).await?)
-            }
-            Operation::SetAclObject(params) => {
-                Outcome::SetAclObject(self.acl_objects.set_acl_object(request, params).await?)
-            }
-            Operation::SetToken(params) => {
-                Outcome::SetToken(tokens.set_token(request, params).await?)
-            }
-            Operation::BootstrapAcl(params) => {
-                Outcome::BootstrapAcl(tokens.bootstrap_acl(request, params).await?)
-            }
-            Operation::LogIn(params) => Outcome::LogIn(logins.log_in(request, params).await?),
-            Operation::AutoConfigure(params) => Outcome::AutoConfigure(
-                auto_configure(replica, logins, tokens, ca, request, params).await?,
-            ),
-            Operation::RotateHostTokens(params) => {
-                Outcome::RotateHostTokens(params.run(replica, request).await?)
-            }
-            Operation::CreateJoinToken(params) => {
-                Outcome::CreateJoinToken(params.run(replica, request).await?)
-            }
-            Operation::IssueHostTokens(params) => {
-                Outcome::IssueHostTokens(params.run(replica, request).await?)
-            }
-            Operation::RemoveHost(params) => {
-                Outcome::RemoveHost(params.run(replica, &self.autopilot, request).await?)
-            }
-            Operation::ChangeOwnHost(params) => {
-                Outcome::ChangeOwnHost(params.run(replica, &self.autopilot, request).await?)
-            }
-            Operation::InspectRemoval(params) => {
-                Outcome::InspectRemoval(params.run(replica, proxies, peerings).await?)
-            }
-            Operation::JoinRequest(params) => {
-                Outcome::JoinRequest(join::join(replica, request, params).await?)
-            }
-            Operation::BeginRollback(params) => {
-                Outcome::BeginRollback(self.standby.begin_rollback(request, params).await?)
-            }
-            Operation::CancelRollback(_) => {
-                Outcome::CancelRollback(self.standby.cancel_rollback(request).await?)
-            }
-            Operation::ApproveServer(params) => {
-                Outcome::ApproveServer(self.admission.approve(params).await?)
-            }
-            Operation::CompareState(_) => Outcome::CompareState(compare_state(replica).await?),
-            Operation::BeginOidc(params) => Outcome::BeginOidc(logins.begin_oidc(params).await?),
-            Operation::RemoveServer(params) => {
-                Outcome::RemoveServer(remove_server(replica, &self.autopilot, &params).await?)
-            }
-            Operation::TransferLeadership(params) => {
-                Outcome::TransferLeadership(transfer_leadership(replica, &params).await?)
-            }
-        })
+        Box::pin(operation.dispatch(self, Origin { request, host }))
     }
 }
 

@@ -72,8 +72,15 @@ pub type TopologyQuery = (
     (Option<query::AllGatewayServices>, Option<query::InstanceList>, query::CatalogDump),
 );
 
+/// Minor version of the first release whose agents send queries to servers.
+const FIRST_RPC_RELEASE: u32 = 3;
+
+/// Declares the queries. `since 5` means that servers answer the query from release 0.5.0 on. The
+/// optional text after `else` completes "a server …" in the error for an older server.
 macro_rules! rpc_queries {
-    ($($name:ident: $query:ty,)*) => {
+    (@lack $name:ident) => { concat!("does not support the query ", stringify!($name)) };
+    (@lack $name:ident $lack:literal) => { $lack };
+    ($($name:ident since $since:literal $(else $lack:literal)?: $query:ty,)*) => {
         /// Any [`RpcQuery`].
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub(crate) enum QueryRequest {
@@ -91,6 +98,15 @@ macro_rules! rpc_queries {
         #[derive(Serialize)]
         enum ResponseRef<'r> {
             $($name(&'r <$query as Query>::Output),)*
+        }
+
+        impl QueryRequest {
+            /// Returns the minor version that added the query, and what an older server lacks.
+            const fn since(&self) -> (u32, &'static str) {
+                match self {
+                    $(Self::$name(_) => ($since, rpc_queries!(@lack $name $($lack)?)),)*
+                }
+            }
         }
 
         impl From<QueryRequest> for ReceivedQuery {
@@ -133,114 +149,117 @@ macro_rules! rpc_queries {
 }
 
 rpc_queries! {
-    PolicyList: query::PolicyList,
-    PolicyGet: query::PolicyGet,
-    PolicyGetByName: query::PolicyGetByName,
-    RoleList: query::RoleList,
-    RoleGet: query::RoleGet,
-    RoleGetByName: query::RoleGetByName,
-    TokenList: query::TokenList,
-    TokenGet: query::TokenGet,
-    TokenGetSelf: query::TokenGetSelf,
-    TokenGetExpanded: query::TokenGetExpanded,
-    AuthMethodList: query::AuthMethodList,
-    AuthMethodGet: query::AuthMethodGet,
-    BindingRuleList: query::BindingRuleList,
-    BindingRuleGet: query::BindingRuleGet,
-    AutopilotGet: query::AutopilotGet,
-    NodeList: query::NodeList,
-    AwaitedNodes: query::AwaitedNodes,
-    ServiceList: query::ServiceList,
-    NodeServices: query::NodeServices,
-    NodeServicesByNameOrId: query::NodeServicesByNameOrId,
-    InstanceList: query::InstanceList,
-    ServiceInstances: query::ServiceInstances,
-    GroupInstances: query::GroupInstances,
-    InstancesOfKind: query::InstancesOfKind,
-    ImportedInstances: query::ImportedInstances,
-    NodeChecks: query::NodeChecks,
-    ServiceChecks: query::ServiceChecks,
-    ChecksInState: query::ChecksInState,
-    ConfigEntryGet: query::ConfigEntryGet,
-    ConfigEntryList: query::ConfigEntryList,
-    IntentionList: query::IntentionList,
-    IntentionGet: query::IntentionGet,
-    IntentionsTo: query::IntentionsTo,
-    ExportedServices: query::ExportedServices,
-    ExportedToPeer: query::ExportedToPeer,
-    ServiceExportList: query::ServiceExportList,
-    CoordinateList: query::CoordinateList,
-    NodeCoordinates: query::NodeCoordinates,
-    NodesByDistance: query::NodesByDistance,
-    GatewayServices: query::GatewayServices,
-    AllGatewayServices: query::AllGatewayServices,
-    IngressInstances: query::IngressInstances,
-    KvGet: query::KvGet,
-    KvList: query::KvList,
-    KvListKeys: query::KvListKeys,
-    DiscoveryChain: model::mesh::discovery_chain::ChainRequest,
-    VirtualAddressGet: query::VirtualAddressGet,
-    CatalogDump: query::CatalogDump,
-    CatalogOverview: query::CatalogOverview,
-    AllImportedInstances: query::AllImportedInstances,
-    PeeringGet: query::PeeringGet,
-    PeeringList: query::PeeringList,
-    PeerGroupGet: query::PeerGroupGet,
-    PeeringTermsGet: query::PeeringTermsGet,
-    PeeringTermsList: query::PeeringTermsList,
-    PeerState: query::PeerState,
-    ImportSources: query::ImportSources,
-    ImportQuotaGet: query::ImportQuotaGet,
-    JoinTokenList: query::JoinTokenList,
-    ExcludedHosts: query::ExcludedHosts,
-    HostList: query::HostList,
-    TrustBundleGet: query::TrustBundleGet,
-    DeniedHosts: query::DeniedHosts,
-    OwnHostTokens: query::OwnHostTokens,
-    TrustedCasGet: query::TrustedCasGet,
-    CaRootsGet: query::CaRootsGet,
-    CaConfigurationGet: query::CaConfigurationGet,
-    PreparedQueryGet: query::PreparedQueryGet,
-    PreparedQueryResolve: query::PreparedQueryResolve,
-    PreparedQueryList: query::PreparedQueryList,
-    SessionGet: query::SessionGet,
-    SessionList: query::SessionList,
-    NodeSessions: query::NodeSessions,
-    PartitionGet: query::PartitionGet,
-    PartitionList: query::PartitionList,
-    NamespaceGet: query::NamespaceGet,
-    NamespaceList: query::NamespaceList,
-    PreparedQueryExecute: state::ExecuteRequest,
-    PreparedQueryWatch: state::ExecutionWatch,
-    ProxyPlan: mesh::planner::PlanQuery,
-    ProxyEndpoints: mesh::plan::EndpointsQuery,
-    ReleasedProxyPlan: mesh::released::ReleasedPlanQuery,
-    ProxyStatusList: troubleshoot::proxies::ProxyStatusQuery,
-    TrafficList: troubleshoot::pairs::TrafficQuery,
-    MissingReferences: state::references::CheckReferences,
-    ConfigurationCheck: state::references::CheckConfiguration,
-    StandbyList: mesh::failover::StandbyQuery,
-    ServiceCallers: mesh::CallersQuery,
-    BoundGateways: mesh::consul_agent::BoundGateways,
-    CentralConfig: mesh::consul_agent::CentralConfig,
-    DefaultDependentRules: mesh::consul_agent::DefaultDependentRules,
-    EnforcedIntentions: mesh::consul_agent::EnforcedIntentions,
-    MeshServices: mesh::consul_agent::MeshServices,
-    TrustBundles: mesh::consul_agent::TrustBundles,
-    CallDestination: troubleshoot::destination::DestinationQuery,
-    MergedServiceInstances: query::MergeCentralConfig<query::ServiceInstances>,
-    MergedGroupInstances: query::MergeCentralConfig<query::GroupInstances>,
-    MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,
-    MergedNodeServices: query::MergeCentralConfig<query::NodeServicesByNameOrId>,
-    ConfigEntryLists: Vec<query::ConfigEntryList>,
-    ServicesOfNodes: Vec<query::NodeServices>,
-    NodeWithChecks: (query::NodeServices, query::NodeChecks),
-    ServicesAndNodes: (query::ServiceList, query::NodeList),
-    ServicesAndPeerings: (query::ServiceList, query::PeeringList),
-    GatewayAndInstances: (query::GatewayServices, query::InstanceList),
-    GatewayAndIntentions: (query::GatewayServices, query::IntentionList),
-    CatalogAndGateways: (query::CatalogDump, query::AllGatewayServices),
-    ServiceTopology: TopologyQuery,
+    PolicyList since 3: query::PolicyList,
+    PolicyGet since 3: query::PolicyGet,
+    PolicyGetByName since 3: query::PolicyGetByName,
+    RoleList since 3: query::RoleList,
+    RoleGet since 3: query::RoleGet,
+    RoleGetByName since 3: query::RoleGetByName,
+    TokenList since 3: query::TokenList,
+    TokenGet since 3: query::TokenGet,
+    TokenGetSelf since 3: query::TokenGetSelf,
+    TokenGetExpanded since 3: query::TokenGetExpanded,
+    AuthMethodList since 3: query::AuthMethodList,
+    AuthMethodGet since 3: query::AuthMethodGet,
+    BindingRuleList since 3: query::BindingRuleList,
+    BindingRuleGet since 3: query::BindingRuleGet,
+    AutopilotGet since 3: query::AutopilotGet,
+    NodeList since 3: query::NodeList,
+    AwaitedNodes since 3: query::AwaitedNodes,
+    ServiceList since 3: query::ServiceList,
+    NodeServices since 3: query::NodeServices,
+    NodeServicesByNameOrId since 3: query::NodeServicesByNameOrId,
+    InstanceList since 3: query::InstanceList,
+    ServiceInstances since 3: query::ServiceInstances,
+    GroupInstances since 4 else "does not support lookups by sameness group": query::GroupInstances,
+    InstancesOfKind since 3: query::InstancesOfKind,
+    ImportedInstances since 3: query::ImportedInstances,
+    NodeChecks since 3: query::NodeChecks,
+    ServiceChecks since 3: query::ServiceChecks,
+    ChecksInState since 3: query::ChecksInState,
+    ConfigEntryGet since 3: query::ConfigEntryGet,
+    ConfigEntryList since 3: query::ConfigEntryList,
+    IntentionList since 3: query::IntentionList,
+    IntentionGet since 3: query::IntentionGet,
+    IntentionsTo since 3: query::IntentionsTo,
+    ExportedServices since 3: query::ExportedServices,
+    ExportedToPeer since 3: query::ExportedToPeer,
+    ServiceExportList since 3: query::ServiceExportList,
+    CoordinateList since 3: query::CoordinateList,
+    NodeCoordinates since 3: query::NodeCoordinates,
+    NodesByDistance since 3: query::NodesByDistance,
+    GatewayServices since 3: query::GatewayServices,
+    AllGatewayServices since 3: query::AllGatewayServices,
+    IngressInstances since 3: query::IngressInstances,
+    KvGet since 3: query::KvGet,
+    KvList since 3: query::KvList,
+    KvListKeys since 3: query::KvListKeys,
+    DiscoveryChain since 3: model::mesh::discovery_chain::ChainRequest,
+    VirtualAddressGet since 3: query::VirtualAddressGet,
+    CatalogDump since 3: query::CatalogDump,
+    CatalogOverview since 3: query::CatalogOverview,
+    AllImportedInstances since 3: query::AllImportedInstances,
+    PeeringGet since 3: query::PeeringGet,
+    PeeringList since 3: query::PeeringList,
+    PeerGroupGet since 6 else "has no peer groups": query::PeerGroupGet,
+    PeeringTermsGet since 5 else "has no peering terms": query::PeeringTermsGet,
+    PeeringTermsList since 5 else "has no peering terms": query::PeeringTermsList,
+    PeerState since 3: query::PeerState,
+    ImportSources since 3: query::ImportSources,
+    ImportQuotaGet since 4 else "does not support import quotas": query::ImportQuotaGet,
+    JoinTokenList since 4 else "does not support join tokens": query::JoinTokenList,
+    ExcludedHosts since 5 else "does not list hosts": query::ExcludedHosts,
+    HostList since 5 else "does not list hosts": query::HostList,
+    TrustBundleGet since 3: query::TrustBundleGet,
+    DeniedHosts since 5: query::DeniedHosts,
+    OwnHostTokens since 5: query::OwnHostTokens,
+    TrustedCasGet since 4: query::TrustedCasGet,
+    CaRootsGet since 3: query::CaRootsGet,
+    CaConfigurationGet since 3: query::CaConfigurationGet,
+    PreparedQueryGet since 3: query::PreparedQueryGet,
+    PreparedQueryResolve since 3: query::PreparedQueryResolve,
+    PreparedQueryList since 3: query::PreparedQueryList,
+    SessionGet since 3: query::SessionGet,
+    SessionList since 3: query::SessionList,
+    NodeSessions since 3: query::NodeSessions,
+    PartitionGet since 3: query::PartitionGet,
+    PartitionList since 3: query::PartitionList,
+    NamespaceGet since 3: query::NamespaceGet,
+    NamespaceList since 3: query::NamespaceList,
+    PreparedQueryExecute since 3: state::ExecuteRequest,
+    PreparedQueryWatch since 4
+        else "does not support blocking on the execution of a prepared query":
+        state::ExecutionWatch,
+    ProxyPlan since 3: mesh::planner::PlanQuery,
+    ProxyEndpoints since 3: mesh::plan::EndpointsQuery,
+    ReleasedProxyPlan since 3: mesh::released::ReleasedPlanQuery,
+    ProxyStatusList since 3: troubleshoot::proxies::ProxyStatusQuery,
+    TrafficList since 4: troubleshoot::pairs::TrafficQuery,
+    MissingReferences since 5: state::references::CheckReferences,
+    ConfigurationCheck since 5 else "lacks this check": state::references::CheckConfiguration,
+    StandbyList since 5 else "lacks this check": mesh::failover::StandbyQuery,
+    ServiceCallers since 3: mesh::CallersQuery,
+    BoundGateways since 4: mesh::consul_agent::BoundGateways,
+    CentralConfig since 4: mesh::consul_agent::CentralConfig,
+    DefaultDependentRules since 4: mesh::consul_agent::DefaultDependentRules,
+    EnforcedIntentions since 4: mesh::consul_agent::EnforcedIntentions,
+    MeshServices since 4: mesh::consul_agent::MeshServices,
+    TrustBundles since 4: mesh::consul_agent::TrustBundles,
+    CallDestination since 3: troubleshoot::destination::DestinationQuery,
+    MergedServiceInstances since 3: query::MergeCentralConfig<query::ServiceInstances>,
+    MergedGroupInstances since 4 else "does not support lookups by sameness group":
+        query::MergeCentralConfig<query::GroupInstances>,
+    MergedIngressInstances since 3: query::MergeCentralConfig<query::IngressInstances>,
+    MergedNodeServices since 3: query::MergeCentralConfig<query::NodeServicesByNameOrId>,
+    ConfigEntryLists since 3: Vec<query::ConfigEntryList>,
+    ServicesOfNodes since 3: Vec<query::NodeServices>,
+    NodeWithChecks since 3: (query::NodeServices, query::NodeChecks),
+    ServicesAndNodes since 3: (query::ServiceList, query::NodeList),
+    ServicesAndPeerings since 3: (query::ServiceList, query::PeeringList),
+    GatewayAndInstances since 3: (query::GatewayServices, query::InstanceList),
+    GatewayAndIntentions since 3: (query::GatewayServices, query::IntentionList),
+    CatalogAndGateways since 3: (query::CatalogDump, query::AllGatewayServices),
+    ServiceTopology since 3: TopologyQuery,
 }
 
 impl RpcQuery for state::ServiceQuery {
@@ -267,37 +286,14 @@ impl ListedQuery for state::ServiceQuery {
 
 impl QueryRequest {
     /// Returns the error to report if a server cannot decode this query, for the queries that
-    /// servers of the previous release lack.
+    /// servers of an earlier release lack.
     pub(crate) fn unsupported_error(&self) -> Option<RpcError> {
-        if matches!(self, Self::ExcludedHosts(_) | Self::HostList(_)) {
-            let text =
-                "a server does not list hosts; upgrade all servers to Proconsul 0.5.0 or later";
-            return Some(RpcError::InvalidRequest(text.to_owned()));
-        }
-        if matches!(self, Self::ConfigurationCheck(_) | Self::StandbyList(_)) {
-            let text = "a server lacks this check; upgrade all servers to Proconsul 0.5.0 or later";
-            return Some(RpcError::InvalidRequest(text.to_owned()));
-        }
-        if matches!(self, Self::PeeringTermsGet(_) | Self::PeeringTermsList(_)) {
-            let text =
-                "a server has no peering terms; upgrade all servers to Proconsul 0.5.0 or later";
-            return Some(RpcError::InvalidRequest(text.to_owned()));
-        }
-        if matches!(self, Self::PeerGroupGet(_)) {
-            let text =
-                "a server has no peer groups; upgrade all servers to Proconsul 0.6.0 or later";
-            return Some(RpcError::InvalidRequest(text.to_owned()));
-        }
-        let feature = match self {
-            Self::GroupInstances(_) | Self::MergedGroupInstances(_) => "lookups by sameness group",
-            Self::PreparedQueryWatch(_) => "blocking on the execution of a prepared query",
-            Self::ImportQuotaGet(_) => "import quotas",
-            Self::JoinTokenList(_) => "join tokens",
-            _ => return None,
-        };
-        Some(RpcError::InvalidRequest(format!(
-            "a server does not support {feature}; upgrade all servers to Proconsul 0.4.0 or later"
-        )))
+        let (since, lack) = self.since();
+        (since > FIRST_RPC_RELEASE).then(|| {
+            RpcError::InvalidRequest(format!(
+                "a server {lack}; upgrade all servers to Proconsul 0.{since}.0 or later"
+            ))
+        })
     }
 
     /// Rejects a batch of more than [`MAX_BATCH_QUERIES`], because each query adds to the result.

@@ -302,3 +302,18 @@ fn a_response_to_another_query_is_rejected() {
     assert!(AutopilotGet.decoder()(&body).is_ok());
     assert!(CaRootsGet.decoder()(&body).is_err());
 }
+
+#[test]
+fn a_newer_query_names_the_release_that_added_it() {
+    let error = |request: QueryRequest| request.unsupported_error().map(|it| it.to_string());
+    assert_eq!(error(CaRootsGet.to_request()), None);
+    assert_eq!(
+        error(ImportQuotaGet.to_request()).unwrap(),
+        "a server does not support import quotas; upgrade all servers to Proconsul 0.4.0 or later"
+    );
+    assert_eq!(
+        error(DeniedHosts { partition: default_name() }.to_request()).unwrap(),
+        "a server does not support the query DeniedHosts; upgrade all servers to Proconsul 0.5.0 \
+         or later"
+    );
+}
