@@ -100,8 +100,15 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
         cases: Case::ALL
             .into_iter()
             .filter(|case| {
-                ![Case::SlowSync, Case::Group, Case::Reports, Case::Churn, Case::ConsulClients]
-                    .contains(case)
+                ![
+                    Case::SlowSync,
+                    Case::Group,
+                    Case::DoctorPeers,
+                    Case::Reports,
+                    Case::Churn,
+                    Case::ConsulClients,
+                ]
+                .contains(case)
             })
             .collect(),
         rounds: 5,

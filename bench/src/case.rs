@@ -88,6 +88,8 @@ pub enum Case {
     Churn,
     /// Duration of `consul doctor` with many client agents.
     Doctor,
+    /// Cost of `consul doctor` and `consul peering doctor` with many peers.
+    DoctorPeers,
     /// Duration of the quick start on six hosts.
     Setup,
     /// Cost of many idle client agents to a server.
@@ -99,7 +101,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -142,6 +144,7 @@ impl Case {
         Self::Compare,
         Self::Churn,
         Self::Doctor,
+        Self::DoctorPeers,
         Self::Setup,
         Self::Connections,
         Self::ConsulClients,
@@ -172,7 +175,13 @@ impl Case {
     pub const fn needs_large_import(self) -> bool {
         matches!(
             self,
-            Self::Deltas | Self::Deploy | Self::Sync | Self::SlowSync | Self::Peers | Self::Group
+            Self::Deltas
+                | Self::Deploy
+                | Self::Sync
+                | Self::SlowSync
+                | Self::Peers
+                | Self::Group
+                | Self::DoctorPeers
         )
     }
 
@@ -221,6 +230,7 @@ impl Case {
             Self::Compare => "compare",
             Self::Churn => "churn",
             Self::Doctor => "doctor",
+            Self::DoctorPeers => "doctor-peers",
             Self::Setup => "setup",
             Self::Connections => "connections",
             Self::ConsulClients => "consul-clients",

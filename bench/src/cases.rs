@@ -14,6 +14,7 @@ mod deltas;
 mod deploy;
 mod dns;
 mod doctor;
+mod doctor_peers;
 mod entries;
 mod expiry;
 mod exports;
@@ -114,6 +115,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Doctor => Box::pin(doctor::run(harness, target)).await,
+            Case::DoctorPeers => Box::pin(doctor_peers::run(harness, target)).await,
             Case::Setup => setup::run(harness, target),
             Case::Connections => connections::run(harness, target).await,
         }
@@ -122,7 +124,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     // hangs for another reason.
     let waits = match case {
         Case::Churn => 8,
-        Case::SlowSync | Case::Group => 4,
+        Case::SlowSync | Case::Group | Case::DoctorPeers => 4,
         _ => 2,
     };
     let timeout = waits * WAIT_TIMEOUT + 12 * harness.window;

@@ -23,11 +23,11 @@ test("the topology follows an intention and a sidecar's health live", async () =
   await expect(callTo(page, "inventory").getByText("Not reported")).isVisible();
   const Sources = [{ Name: "storefront", Action: "deny" }];
   await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "inventory", Sources });
-  await expect(callTo(page, "inventory").getByText("An intention denies the call.")).isVisible();
+  await expect(callTo(page, "inventory").getByText("An intention forbids storefront to call inventory.")).isVisible();
   await expect(page.locator('.edge[data-state="Broken"]', { hasText: "Denied" })).isVisible();
   await seedMesh(first);
   await registerInMesh(first, "inventory", { Status: "critical" });
-  await expect(callTo(page, "inventory").getByText("No instance of inventory is healthy.")).isVisible();
+  await expect(callTo(page, "inventory").getByText("sidecar of inventory on node")).isVisible();
   await seedMesh(first);
   await expect(page.locator(".node", { hasText: "inventory" }).getByText("1 of 1")).isVisible();
   assertNoPageErrors();

@@ -7,6 +7,7 @@ import { first, aclCluster, second } from "./cluster.js";
 /** Paths relative to the first cluster's datacenter, by screenshot name. */
 export const PAGES = {
   overview: "overview",
+  changes: "changes",
   call: "call",
   "call-result": "call?source=backend-service&destination=frontend-service&destination-peer=cluster-02",
   search: "search?filter=e",

@@ -28,6 +28,24 @@ test("Consul's bookmarks open the overview and the settings", async () => {
   assertNoPageErrors();
 });
 
+test("the record of changes follows writes live, and filters by text and kind", async () => {
+  const page = await open();
+  await page.goto(first.page("overview"));
+  await page.getByRole("link", { name: "Recent changes" }).click();
+  await expect(page.getByRole("heading", { name: "Changes", exact: true })).isVisible();
+  await first.request("PUT", "/v1/config", { Kind: "service-defaults", Name: "audited" });
+  await first.request("DELETE", "/v1/config/service-defaults/audited");
+  const changes = row(page, "service-defaults audited");
+  await expect(changes.getByText("deleted")).isVisible();
+  await page.getByLabel("Search object, action or token").fill("audited created");
+  await expect(changes.getByText("deleted")).isHidden();
+  const kinds = page.getByRole("navigation", { name: "Filter by kind" });
+  await kinds.getByRole("link", { name: "config-entry" }).click();
+  await expect(kinds.locator("[aria-current]", { hasText: "config-entry" })).isVisible();
+  await expect(changes.getByText("created")).isVisible();
+  assertNoPageErrors();
+});
+
 test("a report that cannot be refreshed is withdrawn", async () => {
   const page = await open();
   await page.goto(first.page("overview"));

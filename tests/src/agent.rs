@@ -286,6 +286,7 @@ impl Agent {
         command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.spec.http_port));
         command.envs(self.token.iter().map(|token| ("CONSUL_HTTP_TOKEN", token)));
         let output = command.current_dir(self.scratch.dir()).stdin(Stdio::null()).output();
+        let output = output.map(log::unwrap_output);
         output.map_err(|e| format!("cannot start {}: {e}", self.spec.binary.display()))
     }
 }

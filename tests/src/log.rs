@@ -8,6 +8,33 @@ pub fn read(path: &Path) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+/// Joins the lines that the CLI has wrapped in a finding, so that a test can search for a phrase.
+pub fn unwrap_findings(text: &str) -> String {
+    let indent = " ".repeat(14);
+    let mut joined = String::new();
+    let mut is_field = false;
+    for line in text.split_inclusive('\n') {
+        is_field &= line.starts_with(' ');
+        is_field |= ["  Effect  ", "  Evidence  ", "  Fix  "].iter().any(|it| line.starts_with(it));
+        match line.strip_prefix(&indent) {
+            Some(rest) if is_field && !rest.starts_with(' ') => {
+                joined.pop();
+                joined.extend([" ", rest]);
+            }
+            _ => joined.push_str(line),
+        }
+    }
+    joined
+}
+
+/// Applies [`unwrap_findings`] to a command's standard output, if that is text.
+pub fn unwrap_output(mut output: std::process::Output) -> std::process::Output {
+    if let Ok(text) = str::from_utf8(&output.stdout) {
+        output.stdout = unwrap_findings(text).into_bytes();
+    }
+    output
+}
+
 /// Returns the last `lines` lines of `text`.
 pub fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().collect();

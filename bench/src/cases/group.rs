@@ -18,7 +18,7 @@ use crate::server::Server;
 use crate::tcp_relay::TcpRelay;
 use crate::usage::{CpuTimer, anonymous_bytes};
 
-const PEERS: usize = 1_000;
+pub(super) const PEERS: usize = 1_000;
 const GROUP: &str = "customers";
 /// Number of consecutive additions whose median is reported.
 const SAMPLES: usize = 5;
@@ -29,23 +29,17 @@ const PERIOD: Duration = Duration::from_secs(30);
 /// Time after a peer's import that still counts. It is short, because others' heartbeats count too.
 const TRAILING_WORK: Duration = Duration::from_millis(25);
 
-struct Hub {
-    server: Server,
-    spokes: Server,
+pub(super) struct Hub {
+    pub(super) server: Server,
+    pub(super) spokes: Server,
     /// Carries the streams of all peers whose addition is not measured.
     relay: TcpRelay,
     exported: Fleet,
 }
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    let server = harness.start_empty(target, "").await?;
-    let exported = Fleet::new(harness, "updates", 3);
-    if !server.is_proconsul() || !define_group(&server, exported).await? {
-        return Ok(Vec::new());
-    }
-    let spokes = harness.start_empty(target, "").await?;
-    let relay = TcpRelay::start(server.agent_spec()?.grpc_tls_port, None).await?;
-    let mut hub = Hub { server, spokes, relay, exported };
+    let Some(mut hub) = Hub::start(harness, target).await? else { return Ok(Vec::new()) };
+    let exported = hub.exported;
     let count = if harness.size() == 1 { PEERS } else { harness.size().max(EARLY.end + SAMPLES) };
     let period = if harness.is_smoke_test() { harness.window } else { PERIOD };
     let peers: Vec<String> = (0..count).map(|number| format!("peer-{number}")).collect();
@@ -114,6 +108,18 @@ async fn define_group(server: &Server, exported: Fleet) -> Result<bool, String> 
 }
 
 impl Hub {
+    /// Returns `None` for a binary without groups.
+    pub(super) async fn start(harness: &Harness, target: &Target) -> Result<Option<Self>, String> {
+        let server = harness.start_empty(target, "").await?;
+        let exported = Fleet::new(harness, "updates", 3);
+        if !server.is_proconsul() || !define_group(&server, exported).await? {
+            return Ok(None);
+        }
+        let spokes = harness.start_empty(target, "").await?;
+        let relay = TcpRelay::start(server.agent_spec()?.grpc_tls_port, None).await?;
+        Ok(Some(Self { server, spokes, relay, exported }))
+    }
+
     /// Adds a member that dials `addresses`, or the hub itself if there are none.
     async fn add(&self, name: &str, addresses: &[String]) -> Result<(), String> {
         let request =
@@ -121,7 +127,7 @@ impl Hub {
         add_peer(&self.server, &self.spokes, name, request).await
     }
 
-    async fn add_all(&self, names: &[String]) -> Result<(), String> {
+    pub(super) async fn add_all(&self, names: &[String]) -> Result<(), String> {
         let addresses = [self.relay.address()];
         stream::iter(names.iter().map(Ok))
             .try_for_each_concurrent(CONCURRENT_PEERINGS, |name| self.add(name, &addresses))

@@ -30,7 +30,7 @@ fn log_entries_keep_their_released_format() {
         command.encode_entry(state::FORMAT, now, request_id, annotations).unwrap()
     }
     let record = |Sample(envelope, wall_clock, first_attempt_index)| {
-        encode((envelope, Annotations { wall_clock, first_attempt_index }))
+        encode((envelope, Annotations { wall_clock, first_attempt_index, accessor: None }))
     };
     check("log-entry", Format::MessagePack, record, |bytes| {
         Envelope::decode_annotated(bytes).map(encode).map_err(|error| error.to_string())

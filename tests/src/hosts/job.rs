@@ -63,7 +63,11 @@ impl Job {
 
     pub fn output(&self) -> Output {
         let code = self.process().exit_status().and_then(|status| status.code());
-        Output { code, stdout: log::read(&self.stdout), stderr: self.process().log() }
+        Output {
+            code,
+            stdout: log::unwrap_findings(&log::read(&self.stdout)),
+            stderr: self.process().log(),
+        }
     }
 
     /// Waits until either stream contains `text`. Fails at once if the command exits without it.

@@ -2,6 +2,7 @@
 
 mod admission;
 mod cache_sizes;
+mod changes;
 mod client_agents;
 mod client_reads;
 mod consul;

@@ -358,4 +358,5 @@ fn built_in_sidecar_keeps_serving_when_its_agent_restarts_without_a_server() {
     let output = cluster.command().args(arguments).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("the agent cannot verify the token"), "{error}");
+    assert!(!error.contains("No sidecar proxy registered"), "{error}");
 }

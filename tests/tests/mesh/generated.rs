@@ -119,7 +119,9 @@ fn wait_until_working(pair: &Pair) -> Result<(), String> {
         pair.caller.wait_for_call_after(Instant::now() + TRACE_INTERVAL);
         let seen = Observation::take(pair);
         let is_working = seen.outcome == Outcome::AllSucceed
-            && [&seen.trace, &seen.doctor].iter().all(|it| it.verdict == Verdict::Ok);
+            && [&seen.trace, &seen.doctor]
+                .iter()
+                .all(|it| it.verdict == Verdict::Ok || seen.confirms_recurrence(it));
         if is_working { Ok(()) } else { Err(seen.to_string()) }
     })
 }

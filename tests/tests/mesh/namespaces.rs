@@ -89,6 +89,7 @@ impl Host {
     fn run(&self, token: &str, line: &str) -> String {
         mesh::wait(&format!("`consul {line}` succeeds in {}", self.name), || {
             let output = self.command(token, line).output().map_err(|e| e.to_string())?;
+            let output = log::unwrap_output(output);
             let [out, err] = [output.stdout, output.stderr].map(String::from_utf8);
             let (out, err) = (out.unwrap(), err.unwrap());
             if output.status.success() { Ok(out) } else { Err(out + &err) }

@@ -52,6 +52,7 @@ fn servers_recover_also_after_a_new_gossip_key_and_doctor_is_ok_again() {
         for host in [&s1, &s2] {
             host.fails("consul doctor");
         }
+        s1.eventually("! consul doctor", "server s1 waits with damaged Raft files");
         start_agent(&s3);
         assert_recovers(&s1, &agent, &s2);
         let report = s2.eventually("consul doctor -format=json", "server.files-damaged");

@@ -51,18 +51,15 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
         web.wait_ready();
         expect(&client, || (), 0, "WARNING  an upstream without recent calls would fail");
         let text = expect(&client, || drop(client.get(9100, "/")), 1, "api");
-        assert_contains(
-            &text,
-            &["Affects web -> api", "call default/default/web default/default/api"],
-        );
+        assert_contains(&text, &["Affects web -> api"]);
 
         server.start("consul connect run api -port 9001 -protocol http").wait_ready();
         expect_repair(&client);
         look_up_api(&client);
 
-        server.ok("consul intention create -replace -deny web api");
+        server.ok("consul intention delete web api");
         for host in [&client, &server] {
-            let text = expect(host, || drop(client.get(9100, "/")), 1, "forbids");
+            let text = expect(host, || drop(client.get(9100, "/")), 1, "no intention allows");
             assert_contains(&text, &["consul intention create"]);
         }
         server.ok("consul intention create -replace -allow web api");
@@ -81,8 +78,44 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
         hides_logs_and_tokens(&server, &client);
 
         web.interrupt();
+        client.eventually("consul doctor", "It was told to stop");
+        let web = client.start("consul connect run web -upstream api:9100");
+        wait_for_call(&client, 9100);
+        client.ok(&format!("kill -KILL {}", web.process().id()));
         let text = expect(&client, || (), 1, "web-sidecar-proxy on node client is disconnected");
         assert_contains(&text, &["Affects web -> api"]);
+    });
+}
+
+#[test]
+fn joined_host_repairs_itself_with_saved_tokens_and_learns_of_its_removal() {
+    hosts::test(|network| {
+        let [server, client] = network.hosts(["server", "client"]);
+        let token = server.init("-service web").join_tokens().remove(0);
+        client.start(&format!("consul cluster join {token}")).wait_ready();
+        let web = client.start("consul connect run web -upstream api:9100");
+        web.wait_ready();
+        for flag in ["", "-service web"] {
+            client.ok(&format!("consul maint -enable {flag}"));
+            for is_repeated in [false, true] {
+                let text = client.ok(&format!("consul maint -disable {flag} 2>&1"));
+                assert_eq!(text.contains("nothing was changed"), is_repeated, "{text}");
+            }
+        }
+        client.fails("consul maint -enable -token=");
+
+        web.interrupt();
+        let other = client.inside(|| TcpListener::bind("127.0.0.1:9100")).unwrap();
+        client.eventually("consul doctor || true", "another program listens on 127.0.0.1:9100");
+        drop(other);
+        client.start("consul connect proxy -proxy-id web-sidecar-proxy");
+        // The sidecar listens on 127.0.0.1:9100 only once it has a configuration.
+        client.eventually("cat /proc/net/tcp", "0100007F:238C 00000000:0000 0A");
+
+        server.ok("consul cluster remove -force -wait=0 client");
+        expect(&client, || (), 2, "this host, client, was removed");
+        let report = client.run("consul doctor -format=json || true").json();
+        assert_eq!(report["Findings"][0]["Code"], "setup.removed");
     });
 }
 

@@ -21,6 +21,7 @@ mod own_host;
 mod package;
 mod peer_access;
 mod peer_proxy;
+mod planted;
 mod processes;
 mod quick_start;
 mod released;

@@ -36,6 +36,7 @@ fn viewer_sees_the_cluster_but_no_secret() {
             diagnosis.contains("leader") && diagnosis.contains("needs acl:read"),
             "{diagnosis}"
         );
+        assert!(!diagnosis.contains("UNKNOWN"), "{diagnosis}");
         for path in [
             "/v1/kv/password",
             "/v1/kv/password?ns=shop",

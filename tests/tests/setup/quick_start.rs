@@ -98,7 +98,7 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
 fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     for (host, command, advice) in [
         ("west-2", "peering list", "that ran `consul cluster init`"),
-        ("west-2", "doctor -http-addr 127.0.0.1:9", "`join` to start it"),
+        ("west-2", "doctor -http-addr 127.0.0.1:9", "to check this host's agent"),
         ("east-2", "peering generate-token -name west", "that ran `consul cluster init`"),
         ("west-2", "troubleshoot call web peer:east/api", "through upstream"),
         ("east-1", "troubleshoot call web peer:east/api", "this cluster is east itself"),

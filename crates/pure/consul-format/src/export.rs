@@ -193,6 +193,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::GatewayTunnels
         | TableId::PeerTunnels
         | TableId::PeeringHistory
+        | TableId::Changes
         | TableId::AgentCa
         | TableId::GossipKeyring
         | TableId::PendingRoutes

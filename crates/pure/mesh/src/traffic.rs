@@ -6,6 +6,7 @@
 
 mod batch;
 mod dialogue;
+mod failures;
 mod flow;
 mod histogram;
 mod history;

@@ -26,6 +26,8 @@ pub const BOOTSTRAP_TOKEN_FILE: &str = "bootstrap.token";
 
 /// The file in `data_dir` that an agent writes when it learns that its host was removed.
 pub const REMOVED_FILE: &str = "removed";
+/// The file in `data_dir` that describes the damage with which a server waits for the others.
+pub const DAMAGE_FILE: &str = "awaited-repair";
 
 /// The steps that readmit a server whose files are older than a rotation. They need an operator,
 /// because such files prove no more than a stolen copy does.

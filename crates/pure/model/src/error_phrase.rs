@@ -48,6 +48,13 @@ pub const NEEDS_SERVICE_READ: &str = "token needs service:read";
 /// A mesh gateway has no listener because of its token. The permission follows.
 pub const NO_LISTENER_PERMISSION: &str = "no listener: its token needs";
 
+/// The end of a finding about objects that the token may not read.
+pub const HIDDEN_BY_ACLS: &str = "ACLs hide it";
+/// A diagnosis has skipped the calls.
+pub const CALLS_NOT_CHECKED: &str = "calls were not checked";
+/// A suggested command cannot run as printed, because the peer's name for this cluster is unknown.
+pub const UNKNOWN_PEER_NAME: &str = " -name NAME";
+
 /// Returns `true` if `error` is an ACL denial of a token that exists.
 pub fn names_missing_permission(error: &str) -> bool {
     error.contains(LACKS_PERMISSION)

@@ -57,6 +57,7 @@ pub mod agent_ca;
 pub mod autopilot;
 pub mod catalog;
 pub mod certificate;
+pub mod change;
 pub mod config_entry;
 pub mod connect;
 pub mod coordinate;

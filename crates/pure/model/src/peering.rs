@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 
 pub use aliases::DatacenterAliases;
 pub use announcement::{ANNOUNCED_ADDRESS, announced_address};
-pub use diagnosis::{Diagnosis, ServiceHealth, Step, Verdict};
+pub use diagnosis::{Credential, Diagnosis, ServiceHealth, Step, Verdict};
 pub use dialer_cluster::DialerCluster;
 pub use finding::{
     FailingCheck, Finding, UnhealthyInstance, UnhealthyService, UnregisteredService,

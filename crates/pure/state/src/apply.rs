@@ -12,6 +12,7 @@ mod autopilot;
 pub mod awaited_nodes;
 mod ca;
 pub(crate) mod catalog;
+pub mod changes;
 mod checks;
 mod config;
 mod config_rows;
@@ -74,11 +75,15 @@ use self::{
     transaction::Transaction,
 };
 use crate::{
-    ApplyError, Command, Envelope, Reply, Store,
-    apply_version::{REMOVALS_VERSION, VIRTUAL_IPS_VERSION},
+    Annotations, ApplyError, Command, Envelope, Reply, Store, TableId,
+    apply_version::{
+        CHANGES_VERSION, PEER_GROUPS_VERSION, PEERING_HISTORY_VERSION, REMOVALS_VERSION,
+        VIRTUAL_IPS_VERSION,
+    },
     feed::record_changes,
     feed_history::Histories,
     store::share_tables,
+    table_view::STORED_TABLES,
     tracker::Touched,
 };
 
@@ -96,16 +101,16 @@ impl Store {
     /// Applies the command at log `index`. A rejected command changes only the index, the clock and
     /// the reply cache. A duplicate request returns its cached reply.
     pub fn apply(&mut self, index: u64, envelope: &Envelope) -> Applied {
-        self.apply_with_wall_clock(index, envelope, None)
+        self.apply_annotated(index, envelope, &Annotations::default())
     }
 
-    /// Like [`Self::apply`], but `wall_clock` (milliseconds since the Unix epoch) replaces the log
-    /// time for token expiration and user-visible timestamps.
-    pub fn apply_with_wall_clock(
+    /// Like [`Self::apply`], with the entry's annotations. Their wall clock replaces the log time
+    /// for token expiration and user-visible timestamps.
+    pub fn apply_annotated(
         &mut self,
         index: u64,
         envelope: &Envelope,
-        wall_clock: Option<u64>,
+        annotations: &Annotations,
     ) -> Applied {
         self.index = index.saturating_add(self.shift);
         self.now = self.now.max(envelope.now);
@@ -116,11 +121,16 @@ impl Store {
         // Debug builds always take the rollback copy, to assert that a command which validates
         // before writing changed nothing when it was rejected.
         let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
+        let wall_clock = annotations.wall_clock;
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = migration::check_writable(transaction.store, &envelope.command)
             .and_then(|()| dispatch(&mut transaction, &envelope.command))
             .inspect(|_| {
-                gateway_verification::verify_registered(&mut transaction, &envelope.command)
+                gateway_verification::verify_registered(&mut transaction, &envelope.command);
+                // Ignore a copy that only debug builds take, so that all builds record the same.
+                let before = before.as_ref().filter(|_| !validates_before_writing);
+                let accessor = annotations.accessor.as_ref();
+                changes::record(&mut transaction, &envelope.command, before, accessor);
             });
         let Transaction { mut touched, mut added, .. } = transaction;
         let applied = match result {
@@ -303,10 +313,26 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
 fn mark_comparison(tx: &mut Transaction<'_>, raises_indexes: bool) -> Reply {
     if raises_indexes {
         let index = tx.index();
-        tx.store.each_table_mut().for_each(|table| table.raise_floor(index));
+        let version = tx.store.apply_version;
+        for (id, table) in STORED_TABLES.iter().zip(tx.store.each_table_mut()) {
+            if is_on_all_servers(*id, version) {
+                table.raise_floor(index);
+            }
+        }
         tx.store.feed = Histories::starting_at(index);
     }
     Reply::Done
+}
+
+/// Returns `false` for a table that a server at `version` may lack. Such a table must stay unused,
+/// or that server would differ from the others after its upgrade. Comparisons began at version 9.
+const fn is_on_all_servers(table: TableId, version: u32) -> bool {
+    match table {
+        TableId::PeeringHistory => version >= PEERING_HISTORY_VERSION,
+        TableId::PeerGroups | TableId::PeerGroupMembers => version >= PEER_GROUPS_VERSION,
+        TableId::Changes => version >= CHANGES_VERSION,
+        _ => true,
+    }
 }
 
 fn raise_apply_version(tx: &mut Transaction<'_>, version: u32) -> Reply {

@@ -48,6 +48,9 @@ pub(crate) const PEERING_HISTORY_VERSION: u32 = 10;
 /// namespace rules, and a new namespace gets the policy `namespace-management`.
 pub(crate) const PARTITION_ACLS_VERSION: u32 = 10;
 
+/// First version with the record of changes.
+pub(crate) const CHANGES_VERSION: u32 = 10;
+
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
 

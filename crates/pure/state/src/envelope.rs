@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use model::Str;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{Command, msgpack};
@@ -36,12 +37,14 @@ pub struct Envelope {
 }
 
 /// Optional facts that a log entry records next to its [`Envelope`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Annotations {
     /// The leader's wall clock in milliseconds since the Unix epoch, if it differs from log time.
     pub wall_clock: Option<u64>,
     /// For a retry, a store index that the sender had seen before its first attempt.
     pub first_attempt_index: Option<u64>,
+    /// Accessor ID of the caller's token, for the record of changes.
+    pub accessor: Option<Str>,
 }
 
 /// Serialized form of an [`Envelope`], generic over a borrowed or owned command.
@@ -55,6 +58,8 @@ struct StoredEnvelope<C> {
     wall_clock: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_attempt_index: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    accessor: Option<Str>,
 }
 
 /// Error encoding or decoding a log entry.
@@ -85,7 +90,7 @@ impl Command {
         request_id: RequestId,
         annotations: Annotations,
     ) -> Result<Vec<u8>, EnvelopeError> {
-        let Annotations { wall_clock, first_attempt_index } = annotations;
+        let Annotations { wall_clock, first_attempt_index, accessor } = annotations;
         let stored = StoredEnvelope {
             format,
             now,
@@ -93,6 +98,7 @@ impl Command {
             command: self,
             wall_clock,
             first_attempt_index,
+            accessor,
         };
         msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), &stored)
             .map_err(|error| EnvelopeError::Damaged(error.to_string()))
@@ -128,10 +134,11 @@ impl Envelope {
                 command,
                 wall_clock,
                 first_attempt_index,
+                accessor,
             } = stored;
             (
                 Self { format, now, request_id, command },
-                Annotations { wall_clock, first_attempt_index },
+                Annotations { wall_clock, first_attempt_index, accessor },
             )
         });
         if let Ok((envelope, _)) = &read

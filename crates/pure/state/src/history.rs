@@ -1,6 +1,10 @@
 //! The sizes of the parts of a store that hold its past instead of live data, for metrics.
 
-use crate::{Store, apply::tombstones, table::Table};
+use crate::{
+    Store,
+    apply::{changes, tombstones},
+    table::Table,
+};
 
 /// Approximate size of a row without its key and value, in bytes.
 const ROW_BYTES: usize = 96;
@@ -30,7 +34,7 @@ impl HistorySize {
 }
 
 /// Returns the size of each kind of history in `store`.
-pub fn history_sizes(store: &Store) -> [HistorySize; 9] {
+pub fn history_sizes(store: &Store) -> [HistorySize; 10] {
     let (replies, reply_bytes) = store.replies.size();
     let groups = store.feed.groups.len();
     let feed_bytes = groups * GROUP_BYTES + store.feed.capacity() * CHANGE_BYTES;
@@ -39,6 +43,11 @@ pub fn history_sizes(store: &Store) -> [HistorySize; 9] {
         HistorySize { name: "tombstones", entries: deleted, bytes: tombstones::bytes(store) },
         HistorySize { name: "replies", entries: replies, bytes: reply_bytes },
         HistorySize { name: "change_feed", entries: groups, bytes: feed_bytes },
+        HistorySize {
+            name: "changes",
+            entries: changes::count(store),
+            bytes: changes::bytes(store),
+        },
         HistorySize::of_table("lock_delays", &store.lock_delays, 0),
         HistorySize::of_table("free_virtual_ips", &store.free_virtual_addresses, 0),
         HistorySize::of_table("reserved_names", &store.reserved_names, 0),

@@ -92,7 +92,7 @@ pub mod validation;
 pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
-    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
+    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, changes, config_write_error,
     gateway_verification, gossip_keyring, group_membership, host_services, hosts, join, migration,
     node_ids, peer_removals, peering, peering_outages, peering_tombstones, removals, restore,
     restore_access, route_status, tenancy, tombstones,

@@ -24,6 +24,7 @@ mod agent_ca;
 mod autopilot;
 mod batch;
 mod catalog;
+mod changes;
 mod config;
 mod coordinate;
 mod denied_hosts;
@@ -67,6 +68,7 @@ pub use self::{
     agent_ca::*,
     autopilot::*,
     catalog::*,
+    changes::*,
     config::*,
     coordinate::*,
     denied_hosts::*,

@@ -175,6 +175,9 @@ macro_rules! tables {
             peer_groups: PeerGroups of model::Str,
             /// Maps (partition, group, lowercase peer name) to the name as the peering spells it.
             peer_group_members: PeerGroupMembers of model::PeerName,
+            /// The record of changes. Key: (partition, kind). The partition is empty for the
+            /// objects of the whole cluster.
+            changes: Changes of model::change::ChangeLog,
         }
     };
 }

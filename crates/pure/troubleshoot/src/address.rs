@@ -8,6 +8,17 @@ use model::{
 };
 use state::{ServiceQuery, Store};
 
+/// Returns the cause and the remedy if a dial's `error` is `EADDRNOTAVAIL`, as glibc, musl or Envoy
+/// words it. Such a dial has sent no packet.
+pub(crate) fn no_local_port(error: &str) -> Option<[&'static str; 2]> {
+    let text = error.to_ascii_lowercase().replace('_', " ");
+    let phrases = ["assign requested address", "address not available"];
+    phrases.iter().any(|it| text.contains(*it)).then_some([
+        "its host has no free ephemeral port, or no address of that IP version",
+        "On that host, widen net.ipv4.ip_local_port_range, or make the callers reuse connections.",
+    ])
+}
+
 pub(crate) fn parse_ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
 }

@@ -1,4 +1,5 @@
-//! The caller's side of `consul troubleshoot call`.
+//! The hops of a call. [`causes()`] orders those that need no dialing, for every report, and
+//! `consul troubleshoot call` adds its probes.
 //!
 //! ```text
 //! source ─► sidecar ─► upstream ─► route ─► peering ─► endpoints ─► dial ─► the destination's hops
@@ -12,10 +13,16 @@
 //! Such a fault is a [`Verdict::Symptom`], whose cause is sought in the destination's hops.
 //! Finally, [`evidence`] compares the trail with the calls that the proxies have observed.
 
+mod causes;
+mod crossing;
 mod dead_end;
+mod stored;
 mod target;
 mod trail;
 mod vantage;
+
+pub(crate) mod settings;
+pub(crate) mod symptom;
 
 pub mod dial;
 pub mod dns;
@@ -34,6 +41,10 @@ pub mod upstream;
 #[cfg(test)]
 mod tests;
 
+pub use causes::{PathFacts, causes, root_cause};
+pub use crossing::Crossing;
+pub use stored::StoredPaths;
+pub(crate) use stored::source_faults;
 pub use target::{Nearby, Target};
 pub use trail::{CallReport, CallRequest, Stopped, Trail, Verdict, explain};
 pub use vantage::Vantage;

@@ -18,11 +18,13 @@ pub fn finding(certificate: &StoredCertificate, now: Timestamp) -> Option<Findin
             (MANUAL_NOTICE_SECONDS, "Write the entry with a new certificate; no restart is needed.")
         }
         CertificateRole::Spare => (0, "Write the entry with a new chain, or delete it if unused."),
-        CertificateRole::PeerRoot => (0, "Rotate the peer's CA: consul connect ca set-config."),
+        CertificateRole::PeerRoot => {
+            (0, "Rotate the peer's CA with `consul connect ca set-config`.")
+        }
         CertificateRole::TrustedCa => (0, "Replace it with the CA that the server uses now."),
         CertificateRole::Signer => (0, "The leader renews it; repair its access to Vault."),
     };
-    let found = certificate_finding(subject, *validity, now, min_notice)?.detail(remedy);
+    let found = certificate_finding(subject, *validity, now, min_notice)?.fix(remedy);
     Some(if *role == CertificateRole::Spare {
         Finding { code: Code::CertificateExpiring, ..found }.with_status(Status::Warning)
     } else {
@@ -44,9 +46,11 @@ pub(crate) fn certificate_finding(
     }
     if now.0 < not_before.0 {
         let finding = invalid(format!("is not valid before {not_before}"));
-        return Some(finding.detail(format!(
-            "The agent's clock shows {now}. If that is wrong, synchronize it with NTP."
-        )));
+        return Some(
+            finding.evidence(format!(
+                "The agent's clock shows {now}, which may be wrong without NTP."
+            )),
+        );
     }
     let remaining = seconds_between(now, not_after);
     validity.is_expiring(now, min_notice).then(|| {

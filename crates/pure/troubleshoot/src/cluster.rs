@@ -17,6 +17,8 @@ pub mod dataplanes;
 mod default_intention;
 mod error_cause;
 pub mod failures;
+pub mod gaps;
+pub mod host;
 mod network;
 pub mod node;
 pub mod pool;
@@ -81,7 +83,7 @@ pub struct ClusterReport {
     pub servers: Vec<ServerSummary>,
     /// Agents that have left. They cause no finding, because scaling down is not a problem.
     pub left: Vec<String>,
-    /// The problems, most severe first.
+    /// The problems, most severe first, and then the [`gaps`].
     pub findings: Vec<Finding>,
     /// The pairs of services that the findings affect.
     pub calls: Vec<FailingCall>,
@@ -158,15 +160,21 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
 fn own_findings(probe: &Probe, asked: &str) -> Vec<Finding> {
     let name = &probe.name;
     let mut findings = probe.report().map(|report| report.findings.clone()).unwrap_or_default();
-    for finding in findings.iter_mut().filter(|finding| !finding.commands.is_empty()) {
+    for finding in findings.iter_mut().filter(|finding| !finding.remedy.commands().is_empty()) {
         if name == asked {
-            finding.details.push(format!("The command applies to {name}, and needs acl:write."));
+            finding.remedy.host.clone_from(name);
         } else {
-            finding.commands.clear();
-            finding.details.push(format!("For a command to paste, run consul doctor on {name}."));
+            withhold_commands(finding, name);
         }
     }
     findings
+}
+
+/// Replaces the commands of the agent `name` with the way to get them.
+fn withhold_commands(finding: &mut Finding, name: &str) {
+    finding.remedy.clear_commands();
+    let referral = format!("For a command to paste, run `consul doctor` on {name}.");
+    finding.remedy.text = Vec::from_iter(finding.advice().into_iter().chain([referral])).join(" ");
 }
 
 /// The reason why the agent cannot verify a token.
@@ -186,13 +194,21 @@ pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
     let unchecked = "Nothing else was checked, because no server can verify the ACL token.";
     let finding = match outage {
         Outage::NoServers => quorum::no_servers(agent)
-            .detail("If servers are running, they may lack a leader: run consul doctor on one.")
-            .detail(unchecked),
+            .fix(
+                "Start the servers if they are down. Otherwise run `consul doctor` on one: if \
+                 it has a leader, open ports 8300 and 8301, and check retry_join, encrypt and \
+                 tls here.",
+            )
+            .evidence(unchecked),
         Outage::NeverFormed => quorum::never_formed()
-            .detail("If this server has lost its data, run consul doctor on one that has not.")
-            .detail(unchecked),
+            .fix(format!(
+                "If this server has lost its data, run `consul doctor` on one that has not. {}",
+                quorum::FORM_CLUSTER
+            ))
+            .evidence(unchecked),
         Outage::Quarantined => comparison::quarantined(agent)
-            .detail("It verifies no ACL token meanwhile, so run consul doctor on another agent."),
+            .evidence("It verifies no ACL token meanwhile.")
+            .fix("Run `consul doctor` on another agent."),
     };
     let agent = agent.to_owned();
     let findings = vec![finding];
@@ -211,9 +227,4 @@ pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
         0 => listed.join(", "),
         more => format!("{} and {more} more", listed.join(", ")),
     }
-}
-
-/// Returns the flag that selects a partition, with a leading space.
-fn partition_flag(partition: &str) -> String {
-    crate::commands::tenancy_flag("partition=", partition)
 }

@@ -11,6 +11,7 @@
 
 mod access;
 mod clues;
+mod decision;
 mod delivery;
 mod disclosure;
 mod evidence;
@@ -27,7 +28,7 @@ mod proxies;
 mod reachability;
 mod wording;
 
-pub(crate) use access::is_forbidden;
+pub(crate) use access::{is_denied_by_name, is_forbidden};
 pub(crate) use delivery::delivery_findings;
 pub use disclosure::{Inquiry, cached_peer_facts};
 pub use export_dials::ExportDials;

@@ -58,7 +58,7 @@ pub(crate) fn of_listener(
     });
     let names = joined(filters.map(|it| &*it.name))?;
     let summary = format!("the proxy of {source} runs {names}, which can refuse calls");
-    Some(Finding::new(Code::ExtensionOutbound, summary).with_remedy())
+    Some(Finding::new(Code::ExtensionOutbound, summary))
 }
 
 fn joined<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, Scope, ServiceName, StoredStatus, Str,
+    CheckServiceNode, CheckStatus, HealthCheck, Scope, ServiceKind, ServiceName, StoredStatus, Str,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
     peering::FailingCheck,
 };
@@ -104,4 +104,8 @@ pub(crate) fn is_critical(instance: &CheckServiceNode) -> bool {
 
 pub(crate) fn is_maintenance(check: &HealthCheck) -> bool {
     check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX) || &*check.check_id == NODE_MAINTENANCE
+}
+
+pub fn is_sidecar(instance: &CheckServiceNode) -> bool {
+    instance.service.kind == ServiceKind::ConnectProxy
 }

@@ -6,15 +6,19 @@
 
 mod address;
 pub mod authorization;
+mod basis;
 pub mod call;
 pub mod certificates;
+pub mod changes;
 pub mod clock;
 pub mod cluster;
 pub mod commands;
 pub mod destination;
+pub mod doctor;
 mod extensions;
 pub mod groups;
 mod health;
+mod links;
 pub mod migration;
 pub mod observed;
 pub mod pairs;

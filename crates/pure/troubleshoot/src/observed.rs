@@ -17,6 +17,14 @@ use state::{
 
 const HIDDEN_ADDRESS: &str = "an address that ACLs hide";
 
+/// A source and a destination, with their names case-folded. An end is `None` if it is not known.
+pub type Pair = (Option<FlowEnd>, Option<FlowEnd>);
+
+pub fn folded(end: &FlowEnd) -> FlowEnd {
+    let partition = end.partition.clone();
+    FlowEnd { partition, service: end.service.case_folded(), peer: end.peer.folded() }
+}
+
 /// Returns the recent calls of a proxy that the caller may read, or `None` if it does not report.
 /// A flow is listed if the caller may read both of its ends.
 pub fn proxy_traffic(

@@ -3,8 +3,6 @@
 //! Up to four proxies see one call. Their flows are grouped by pair, and [`assess`] takes the
 //! figures from the first hop that saw it, so no call is counted twice.
 
-mod finding;
-pub(crate) mod settings;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +12,7 @@ use model::{
     acl::Required,
     mesh::{
         discovery_chain::ChainTarget,
-        traffic::{Direction, Flow, FlowEnd, FlowState, LATEST_PERIOD, Latency, Reason},
+        traffic::{Direction, Flow, FlowEnd, FlowState, LATEST_PERIOD, Latency, Reason, WINDOW},
     },
 };
 use peering::used_resolvers;
@@ -25,14 +23,19 @@ use state::{
     query::{KeyListPolicy, LeaderView, Query},
 };
 
-pub(crate) use self::finding::at_local_gateway;
-pub use self::{finding::explain, settings::Settings, verdict::Verdict};
+pub use self::verdict::Verdict;
 use crate::{
+    call::StoredPaths,
+    changes::with_changes,
     health::{gets_calls, mesh_endpoints_query},
     observed::{all_proxies, is_stale, last_traffic, sees_namespace},
     proxies::ProxyStatusQuery,
     report::{Code, Finding, Status},
     traffic::{Assessment, Hop, assess},
+};
+pub use crate::{
+    call::{settings::Settings, symptom::explain},
+    observed::{Pair, folded},
 };
 
 /// Maximum number of pairs in a result.
@@ -40,18 +43,15 @@ const MAX_PAIRS: usize = 10_000;
 /// Maximum number of pairs in a result whose cause is sought in the store.
 const MAX_EXPLAINED: usize = 50;
 
-/// A source and a destination, with their names case-folded. An end is `None` if it is not known.
-pub type Pair = (Option<FlowEnd>, Option<FlowEnd>);
-
 /// The flows that the caller may read, by pair.
 #[derive(Debug, Default)]
 pub struct PairFlows {
     flows: BTreeMap<Pair, Vec<(Hop, Flow)>>,
     /// The last flow of a proxy that has stopped reporting, with its node.
     stale: BTreeMap<Pair, (NodeName, Hop, Flow)>,
-    /// A proxy at each hop whose calls do not all succeed.
-    witnesses: BTreeMap<(Pair, Hop), String>,
-    datacenter: Str,
+    /// The ID and the node of a proxy at each hop whose calls do not all succeed.
+    witnesses: BTreeMap<(Pair, Hop), (Str, NodeName)>,
+    pub(crate) datacenter: Str,
     /// The services to which the discovery chain of a local destination sends calls.
     targets: BTreeMap<FlowEnd, Targets>,
     proxies: usize,
@@ -100,8 +100,10 @@ impl PairFlows {
                     flow.key.source.as_ref().map(folded),
                     flow.key.destination.as_ref().map(folded),
                 );
-                if flow.state() > FlowState::Succeeding {
-                    let name = format!("{} on node {}", row.id, proxy.node.node);
+                if flow.state() > FlowState::Succeeding
+                    || flow.history.as_ref().is_some_and(|it| it.recurs())
+                {
+                    let name = (row.id.clone(), proxy.node.node.clone());
                     this.witnesses.insert((pair.clone(), hop), name);
                 }
                 let current = this.flows.entry(pair.clone()).or_default();
@@ -109,6 +111,7 @@ impl PairFlows {
                     current.push((hop, flow));
                 } else if pair.0.is_some()
                     && flow.state() != FlowState::Idle
+                    && flow.last_call_age < WINDOW
                     && this.stale.get(&pair).is_none_or(|it| hop < it.1)
                 {
                     this.stale.insert(pair, (proxy.node.node.clone(), hop, flow));
@@ -194,9 +197,17 @@ impl PairFlows {
         let others = self.flows.iter().filter(|(it, _)| it.0.is_some() && it.1 == pair.1);
         let others = others.flat_map(|(_, flows)| flows).map(|(_, flow)| flow);
         let mut found = assess(identified.iter().map(|(hop, flow)| (*hop, flow)));
-        // A mesh gateway sees a denied TCP connection only as a reset. Its pair has the verdict.
-        found.is_harmless |= found.cause.is_some_and(|cause| cause.reason == Reason::Reset)
-            && others.clone().any(|flow| flow.latest.failed_for(Reason::Denied) > 0);
+        // A mesh gateway sees a refused TCP connection only as a reset, and not who cancels one.
+        // The pair that the destination reports has the verdict.
+        let explanations: &[Reason] = match found.cause.map(|cause| cause.reason) {
+            Some(Reason::Reset) => &[Reason::Denied, Reason::HostRemoved],
+            Some(Reason::Canceled) => &[Reason::Denied, Reason::HostRemoved, Reason::Canceled],
+            _ => &[],
+        };
+        found.is_harmless |= others.clone().any(|flow| {
+            flow.last_call_age < WINDOW
+                && explanations.iter().any(|reason| flow.latest.failed_for(*reason) > 0)
+        });
         found.among(others)
     }
 }
@@ -229,11 +240,6 @@ impl Targets {
     }
 }
 
-pub fn folded(end: &FlowEnd) -> FlowEnd {
-    let partition = end.partition.clone();
-    FlowEnd { partition, service: end.service.case_folded(), peer: end.peer.folded() }
-}
-
 /// Query for the pairs of services with recent calls, those with the worst state first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -253,6 +259,9 @@ pub struct TrafficQuery {
     pub peer: Str,
     /// Selects the pairs whose status is not OK.
     pub only_failing: bool,
+    /// Adds the preceding changes to the findings. Not for a read on behalf of another token.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lists_changes: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -413,11 +422,16 @@ impl Query for TrafficQuery {
                 && (!self.only_failing || verdict.status() != Status::Ok)
         });
         verdicts.sort_by_key(|it| std::cmp::Reverse(it.status().severity()));
+        let mut paths = StoredPaths::default();
         let omitted_pairs = verdicts.len().saturating_sub(MAX_PAIRS);
         let rows = verdicts.into_iter().take(MAX_PAIRS).enumerate().filter_map(|(index, it)| {
             let finding = match it.status() {
                 Status::Ok => None,
-                _ if index < MAX_EXPLAINED => Some(it.finding(reader, leader)),
+                _ if index < MAX_EXPLAINED && self.lists_changes => {
+                    let finding = it.finding(reader, leader, &mut paths);
+                    Some(with_changes(finding, reader, &self.datacenter, &it.pair))
+                }
+                _ if index < MAX_EXPLAINED => Some(it.finding(reader, leader, &mut paths)),
                 status => {
                     Some(explain(&it.assessment, &[], &Settings::default()).with_status(status))
                 }

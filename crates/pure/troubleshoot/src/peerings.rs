@@ -9,9 +9,11 @@ mod access;
 mod addresses;
 mod calls;
 mod exports;
+mod faults;
 mod group;
 mod imports;
 mod instances;
+mod overview;
 mod partner;
 mod report;
 mod shared_credentials;
@@ -30,12 +32,14 @@ use syntax::spelling::closest;
 pub use access::{AccessReport, AccessSubject};
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use calls::inquiries;
+pub use faults::PeeringFault;
 pub use group::diagnose_group;
+pub use overview::Overview;
 pub use report::{NO_GATEWAY_WARNING, peering_command};
 pub use status::{code, effect_on_calls, finding, label, status};
 
 use crate::{
-    commands::{DNS_TOKEN_FLAGS, agent_token_command},
+    commands::{self, Command, PeeringVerb},
     quota, tunnels,
 };
 use report::{Report, join_names, render_connection, render_quota, with_export_steps};
@@ -45,6 +49,8 @@ use status::is_informational;
 #[derive(Clone)]
 pub struct DiagnosisInput<'a> {
     pub store: &'a Store,
+    /// Read from `store`, for the peering's partition.
+    pub overview: &'a Overview,
     /// The peering to diagnose, including its live stream status.
     pub row: &'a StoredPeering,
     /// Result of probing the connection.
@@ -56,8 +62,7 @@ pub struct DiagnosisInput<'a> {
     pub observed: Observations,
     /// The source of the proxies' status.
     pub leader: &'a dyn LeaderView,
-    /// Peer name that the suggested commands assign to this cluster on the remote side. Equal to
-    /// the local datacenter name.
+    /// The local datacenter, which is suggested as this cluster's name to a new peer.
     pub local_name: &'a str,
     /// Local DNS domain, without a trailing dot.
     pub domain: &'a str,
@@ -76,6 +81,8 @@ impl std::fmt::Debug for DiagnosisInput<'_> {
 /// Facts that are neither in the store nor about the stream's connection.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
+    /// Without it, no changes are listed.
+    pub requester: Option<crate::changes::Requester>,
     /// The reason why the local leader cannot write.
     pub write_failure: Option<String>,
     pub peer_cannot_write: bool,
@@ -144,7 +151,8 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let peering = &input.row.peering;
     let reader = Reader::new(input.store);
     let imports = imports::read(&reader, peering);
-    let mut exports = exports::read(&reader, peering);
+    let mut exports =
+        exports::read(&reader, &peering.partition, input.overview.exports(&peering.name));
     if input.row.tunnel == Some(TunnelRole::OneWay) {
         exports.clear();
     }
@@ -155,9 +163,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let connection = connection_findings(input);
     let outage = connection_verdict(&connection);
     let live = input.row.live.as_ref();
-    let broken_since = live.and_then(|live| live.outage_started_at);
-    let millis = |since: Timestamp| input.now.0.saturating_sub(since.0).max(0) / 1_000_000;
-    let broken_for_ms = broken_since.filter(|_| outage == Some(Verdict::Broken)).map(millis);
+    let broken_for_ms = outage_millis(input).filter(|_| outage == Some(Verdict::Broken));
     let context = ReportContext {
         store: input.store,
         peer: &peering.name,
@@ -168,7 +174,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         is_peer_consul: outage.is_none()
             && live.is_some_and(|it| it.last_verified_request.is_none()),
         is_dns_denied: input.observed.is_dns_denied && !imported.is_empty(),
-        broken_for_ms: broken_for_ms.map(i64::cast_unsigned),
+        broken_for_ms,
         freshness: live.and_then(|live| live.freshness),
         now: input.now,
         imported: &imported,
@@ -185,37 +191,43 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     if let Some(reason) = input.observed.write_failure.clone() {
         let report = Report::new("this cluster's leader cannot write".into())
             .with_detail(format!("Error: {reason}."))
-            .with_step("Here:", "consul doctor", "shows each server's disk");
+            .with_step("Here:", Command::Doctor, "shows each server's disk");
         found.add_with_remedy(Finding::CannotWrite { reason }, true, report);
     }
     if let Some(Finding::CompetingDialers { reason }) = &input.observed.competing_dialers {
         shared_credentials::add_competing_dialers(reason, &mut found);
     }
-    group::add_findings(&reader, &mut found);
     let mut calls = calls::Activity::default();
     let verdict = outage.unwrap_or_else(|| {
         add_stream_findings(input, &mut found);
         if !is_open {
             return Verdict::Impaired;
         }
-        let upstreams = imports::upstreams(&reader, peering, &input.local_name.into());
+        let upstreams = input.overview.upstreams(&peering.name);
         // The calls come first, because their findings have the cause from the peer.
-        calls = calls::add_findings(input, &exports, &upstreams, &mut found);
+        calls = calls::add_findings(input, &exports, upstreams, &mut found);
         // Without a tunnel, every import from a site is critical.
         if !state::tunnels::lacks_tunnel(&reader, &Scope::peer(&peering.partition, &peering.name)) {
             imports::add_findings(input, &imports, &mut found);
         }
-        imports::add_upstreams(input, &upstreams, &mut found);
+        imports::add_upstreams(input, upstreams, &mut found);
         exports::add_findings(input, &exports, &calls.working, &mut found);
-        shared_credentials::add_findings(&reader, input, &mut found);
+        shared_credentials::add_findings(input, &mut found);
         addresses::add_findings(&input.observed.dials, &calls.reached, &mut found);
         let is_ok = found.conclusive.iter().all(|(it, _)| is_informational(it));
         if is_ok { Verdict::Ok } else { Verdict::Impaired }
     });
+    // An unused group fails no call by itself, so it follows the findings about calls.
+    group::add_findings(&reader, input.overview, &mut found);
     // Put the caveat in the summary, because the details of a peering without findings are printed
     // only on request.
     let caveat = calls.caveat.filter(|_| verdict == Verdict::Ok && found.inconclusive.is_empty());
-    let (Report { mut summary, mut details, steps }, findings) = report::render(verdict, found);
+    let (Report { mut summary, mut details, steps }, mut findings) = report::render(verdict, found);
+    if let Some(call) = outage.and_then(|_| calls::during_outage(input))
+        && findings.first().map(code) != Some(code(&call))
+    {
+        findings.insert(0, call);
+    }
     summary.extend(caveat.map(|it| format!(", {it}")));
     details.extend(calls.line);
     let gateways = tunnel.iter().flat_map(tunnels::describe);
@@ -236,9 +248,20 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     };
     // The details of a faulty peering are also shown to joined hosts, which may not read terms.
     if outage.is_none() && finding(&diagnosis).is_none() {
-        diagnosis.details.extend(group::describe(&reader, peering, &exports));
+        diagnosis.details.extend(group::describe(&reader, input.overview, peering, &exports));
     }
     diagnosis
+}
+
+/// Returns the time for which this leader has had no stream. An acceptor sees no error after an
+/// election or a clean end, so it counts from the election or the last contact.
+fn outage_millis(input: &DiagnosisInput<'_>) -> Option<u64> {
+    let live = input.row.live.as_ref()?;
+    let age = |since: Timestamp| input.now.0.saturating_sub(since.0) / 1_000_000;
+    let contact = live.freshness.map(|it| it.age_millis(input.now));
+    let waited = contact.into_iter().chain(live.unverified_since.map(age)).min();
+    let waited = waited.filter(|_| input.probe == ConnectionProbe::AwaitingDialer);
+    Some(live.outage_started_at.map(age).or(waited)?.max(0).cast_unsigned())
 }
 
 /// Adds the findings about what a connected stream carries, and about the local DNS token.
@@ -252,7 +275,7 @@ fn add_stream_findings(input: &DiagnosisInput<'_>, found: &mut Findings<'_>) {
     if input.observed.peer_cannot_write {
         let report = Report::new(format!("the leader of {peer} cannot write"))
             .with_detail("Its catalog is frozen, so failed instances still appear healthy.")
-            .with_step(&format!("On {peer}:"), "consul doctor", "shows each server's disk");
+            .with_step_in(peer, Command::Doctor, "shows each server's disk");
         found.add(Finding::PeerCannotWrite, true, report);
     } else if let Some(reason) = trouble {
         let report = Report::new("an update was rejected".to_owned())
@@ -267,7 +290,7 @@ fn add_stream_findings(input: &DiagnosisInput<'_>, found: &mut Findings<'_>) {
         found.add(finding, is_exceeded, report);
     }
     if context.is_dns_denied && input.observed.is_dns_required {
-        let command = agent_token_command("dns", DNS_TOKEN_FLAGS);
+        let command = Command::SetDnsToken(commands::Scope::partition(context.partition));
         let report = Report::new("this agent's DNS token cannot read the imported services".into())
             .with_detail("DNS answers NXDOMAIN for them.")
             .with_step("To let DNS look up every service:", command, "");
@@ -295,6 +318,14 @@ struct ReportContext<'a> {
     exported: &'a [ServiceHealth],
 }
 
+impl ReportContext<'_> {
+    /// Explains `-name NAME` in a command for the peer. A guess would create a peering that has
+    /// none of this one's exports, intentions and terms.
+    fn unknown_name_notice(&self) -> String {
+        format!("NAME is the name that {} uses for this cluster, which is unknown here.", self.peer)
+    }
+}
+
 /// Builds the diagnosis for a peer name that matches no peering, listing any services exported to
 /// that name, or for a group without members.
 pub fn diagnose_unknown_peer(
@@ -316,7 +347,7 @@ pub fn diagnose_unknown_peer(
         1 => format!("{names} is exported to it, but there is no such peering{hint}"),
         _ => format!("{names} are exported to it, but there is no such peering{hint}"),
     });
-    let generate = peering_command(store, "generate-token", partition, name);
+    let generate = peering_command(store, PeeringVerb::GenerateToken, partition, name);
     let Report { summary, details, steps } = match meant {
         Some(peer) => with_export_steps(report, store, partition, &services, peer),
         None => report.with_step("To create the peering:", generate, ""),

@@ -30,14 +30,13 @@ use state::{
     query::{KeyListPolicy, LeaderView, NodeServices, Query},
     references::{StoredCertificate, gateway_certificates},
 };
-use syntax::shell::quoted;
 
 pub use self::findings::Silence;
 use crate::{
-    certificates,
+    certificates, commands,
     health::{is_maintenance, mesh_endpoints_query},
     observed::{all_proxies, proxy_traffic},
-    report::{Code, Finding, Status},
+    report::{Code, Finding, Remedy, Status},
 };
 
 /// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
@@ -202,8 +201,10 @@ impl ProxyReport {
             silence: self.silence,
             age: self.age(now),
             passes_checks: self.passes_checks,
-            start_arguments: self.start_arguments(),
-            is_mesh_gateway: self.kind == ServiceKind::MeshGateway,
+            id: &self.id,
+            node: &self.node,
+            scope: commands::Scope::new(&self.partition, &self.namespace),
+            gateway: self.kind.as_str().strip_suffix("-gateway").unwrap_or_default(),
             is_agentless: self.agentless,
             service: &self.service,
             token_commands: &|| self.token_commands(),
@@ -211,7 +212,10 @@ impl ProxyReport {
         let mut found = findings::evaluate(&facts, now);
         if self.traffic.as_ref().is_some_and(is_at_file_limit) {
             let summary = format!("{subject} has run out of file descriptors");
-            found.insert(0, Finding::new(Code::TrafficFileLimit, summary).with_remedy());
+            found.insert(
+                0,
+                Finding::new(Code::TrafficFileLimit, summary).on_host(self.node.as_str()),
+            );
         }
         for finding in self.certificates.iter().filter_map(|it| certificates::finding(it, now)) {
             let position = if finding.is_broken() { 0 } else { found.len() };
@@ -229,21 +233,13 @@ impl ProxyReport {
 
     /// Returns the commands that create a token for the proxy. Returns none for a proxy without an
     /// agent, because a dataplane gets its token by logging in.
-    pub(crate) fn token_commands(&self) -> Vec<String> {
+    pub(crate) fn token_commands(&self) -> Remedy {
         if self.agentless {
-            return Vec::new();
+            return Remedy::default();
         }
         let tenancy =
             Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() };
         cause::token_commands(&self.kind, &tenancy, &self.service)
-    }
-
-    /// Returns the arguments with which `consul connect envoy` runs this proxy.
-    fn start_arguments(&self) -> String {
-        let gateway = self.kind.as_str().strip_suffix("-gateway");
-        let gateway = gateway.map(|kind| format!("-gateway {} ", quoted(kind)));
-        let flags = crate::commands::tenancy_flags(&self.partition, &self.namespace);
-        format!("{}-proxy-id {}{flags}", gateway.unwrap_or_default(), quoted(&self.id))
     }
 }
 
@@ -255,11 +251,13 @@ pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Fin
         silence: None,
         age: None,
         passes_checks: false,
-        start_arguments: format!("-proxy-id {}", quoted(id)),
-        is_mesh_gateway: id == model::join::GATEWAY_SERVICE,
+        id,
+        node: "",
+        scope: commands::Scope::NONE,
+        gateway: if id == model::join::GATEWAY_SERVICE { "mesh" } else { "" },
         is_agentless: false,
         service: "its service",
-        token_commands: &Vec::new,
+        token_commands: &Remedy::default,
     };
     findings::evaluate(&facts, now)
 }

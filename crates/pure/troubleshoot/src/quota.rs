@@ -5,14 +5,14 @@
 
 use model::{
     catalog::SIDECAR_SUFFIX,
-    import_quota::{LimitUsage, OverQuota, QuotaStatus},
+    import_quota::{LimitKind, LimitUsage, OverQuota, QuotaStatus},
     intention::Service,
     peering::{self, LiveStatus},
 };
 use state::{Store, imports::total_usage};
 
 use crate::{
-    commands::refer_to_peering_doctor,
+    commands::{Command, PeeringVerb, Scope},
     report::{Code, Finding},
 };
 
@@ -55,11 +55,31 @@ pub fn import_hop(
     has_instances: bool,
 ) -> Option<Finding> {
     let subject = format!("the import quota for {peer}");
-    let finding = hop(live.import_quota.as_deref()?, &subject, service, Some(has_instances))?;
-    let mut finding = finding.detail(refer_to_peering_doctor(&service.tenancy.partition, peer));
+    let quota = live.import_quota.as_deref()?;
+    let mut finding = hop(quota, &subject, service, Some(has_instances))?;
+    let scope = Scope::partition(&service.tenancy.partition);
+    if let Some(rejected) = quota.rejected.as_ref().filter(|_| finding.is_broken()) {
+        // A quota cannot prefer one service, so only room for all that it rejects is sure to help.
+        for limit in quota.limit_usage() {
+            let needed = limit.used.saturating_add(rejected.missing.of(limit.kind));
+            if needed > limit.limit {
+                let verb = match limit.kind {
+                    LimitKind::Instances => PeeringVerb::MaxInstances(needed),
+                    LimitKind::Bytes => PeeringVerb::MaxBytes(needed),
+                };
+                finding = finding
+                    .evidence(format!("Imports from {peer} use {limit}."))
+                    .fix("If the servers have the memory, raise the quota.")
+                    .command(Command::Peering { verb, scope, name: peer });
+            }
+        }
+    }
+    if finding.remedy.commands().is_empty() {
+        finding.remedy.push(doctor(service, peer));
+    }
     // This finding replaces the peering's own hop, so include any other error of the stream.
     if live.trouble != live.quota_trouble() {
-        finding.details.extend(live.trouble.iter().map(|error| format!("Last error: {error}")));
+        finding.evidence.extend(live.trouble.iter().map(|error| format!("Last error: {error}")));
     }
     Some(finding)
 }
@@ -71,7 +91,13 @@ pub fn export_hop(live: &LiveStatus, peer: &str, service: &Service) -> Option<Fi
     // is known only if that total is zero.
     let has_instances = (quota.usage.instances == 0).then_some(false);
     let finding = hop(quota, &format!("the import quota of {peer}"), service, has_instances)?;
-    Some(finding.detail(refer_to_peering_doctor(&service.tenancy.partition, peer)))
+    Some(finding.command(doctor(service, peer)))
+}
+
+/// Returns the command that shows the limits with their values, and how to raise them.
+fn doctor<'a>(service: &'a Service, name: &'a str) -> Command<'a> {
+    let scope = Scope::partition(&service.tenancy.partition);
+    Command::Peering { verb: PeeringVerb::Doctor, scope, name }
 }
 
 fn hop(
@@ -86,10 +112,10 @@ fn hop(
             let summary = format!("{subject} rejects instances of {name}");
             Some(match has_instances {
                 Some(true) => Finding::new(Code::PeeringQuotaPartial, summary)
-                    .detail("Calls reach only the instances that were imported."),
+                    .effect("Calls reach only the instances that were imported."),
                 Some(false) => Finding::new(Code::PeeringQuotaExceeded, summary),
                 None => Finding::new(Code::PeeringQuotaUnknown, summary)
-                    .detail("Calls fail unless the peer has imported other instances of it."),
+                    .effect("Calls fail unless the peer has imported other instances of it."),
             })
         }
         Some(rejected) if rejected.is_truncated() => {
@@ -154,6 +180,20 @@ mod tests {
         let found = evaluate(&rejecting("web", 1), &totals, false);
         let [peering::Finding::QuotaExceeded { limits, .. }] = &found[..] else { panic!() };
         assert_eq!(limits.iter().map(|it| it.limit).collect::<Vec<_>>(), [10, 249]);
+    }
+
+    #[test]
+    fn only_a_failing_call_raises_the_exceeded_limit_and_no_further_than_needed() {
+        let web = Service { name: "web".into(), tenancy: Tenancy::default() };
+        let import_quota = Some(Box::new(rejecting("web", 1)));
+        let live = LiveStatus { import_quota, ..LiveStatus::default() };
+        for (has_instances, command) in [
+            (false, "consul peering quota set -partition default -name east -max-instances 15"),
+            (true, "consul peering doctor -partition default -name east"),
+        ] {
+            let hop = import_hop(&live, "east", &web, has_instances).unwrap();
+            assert_eq!(hop.remedy.commands(), [command]);
+        }
     }
 
     #[test]

@@ -11,10 +11,9 @@ use model::{
     mesh::proxy_status::Enforcement,
 };
 use serde::{Deserialize, Serialize};
-use syntax::shell::quoted;
 
 use crate::{
-    commands::tenancy_flag,
+    commands::{Command, PeeringVerb, Scope},
     report::{Code, Finding, Status},
 };
 
@@ -53,7 +52,8 @@ pub struct RemovalReport {
 }
 
 fn gap(code: Code, summary: String, ends: &str) -> Finding {
-    Finding::new(code, summary).detail(format!("This ends {ends}.")).with_remedy()
+    let advice = code.advice();
+    Finding::new(code, summary).evidence(format!("This ends {ends}.")).fix(advice)
 }
 
 fn at_expiry(time: Timestamp) -> String {
@@ -113,7 +113,7 @@ fn unrecorded(node: &str, cause: Option<Unrecorded>) -> Finding {
         "for calls when the certificates expire, after 72 hours by default, and for gossip when \
          you replace the key with `consul keyring`",
     )
-    .detail(cause)
+    .evidence(cause)
 }
 
 fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
@@ -156,8 +156,8 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             ),
             "when you have reviewed those entries and replaced those keys",
         );
-        let flag = tenancy_flag("partition", &removal.partition);
-        findings.push(finding.command(format!("consul config list -kind proxy-defaults{flag}")));
+        let scope = Scope::partition(&removal.partition);
+        findings.push(finding.command(Command::ListConfig { scope, kind: "proxy-defaults" }));
     }
     let drains = removal.kind == RemovalKind::Removed;
     if (!drains || removal.is_confined) && !removal.services.is_empty() {
@@ -167,9 +167,8 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             format!("The open connections of {node} to and from {ends} are not closed"),
             "when either end closes them",
         );
-        let partition = tenancy_flag("partition", &removal.partition);
-        findings
-            .push(finding.command(format!("consul cluster remove{partition} {}", quoted(node))));
+        let scope = Scope::partition(&removal.partition);
+        findings.push(finding.command(Command::RemoveHost { scope, node, force: false }));
     }
     findings
 }
@@ -186,7 +185,10 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
                  their certificates stay valid.";
     let writes = "The config entries that it has written remain.";
     let mut findings = vec![
-        Finding::new(Code::RemovalTokens, summary).detail(limit).detail(writes).detail(UNSEEN),
+        Finding::new(Code::RemovalTokens, summary)
+            .evidence(limit)
+            .evidence(writes)
+            .evidence(UNSEEN),
     ];
     let mut settled = facts.keyring.is_settled();
     if has_certificates(removal) {
@@ -202,11 +204,11 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
         let replaced = Finding::new(Code::RemovalGossipKey, "The gossip key has been replaced")
             .with_status(Status::Ok);
         let limit = "A former server can fetch the new key with the ACL tokens on its disk.";
-        findings.push(if removal.server.is_some() { replaced.detail(limit) } else { replaced });
+        findings.push(if removal.server.is_some() { replaced.evidence(limit) } else { replaced });
     }
     findings.extend(keyring_gaps.into_iter().map(|it| {
         let finding = Finding::new(Code::RemovalGossipKey, it.summary);
-        finding.detail(format!("This ends {}.", it.ends)).detail(it.remedy)
+        finding.evidence(format!("This ends {}.", it.ends)).fix(it.remedy)
     }));
     if !facts.servers_behind.is_empty() {
         findings.push(gap(
@@ -242,8 +244,8 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             format!("{node} can join again with its join token, which has uses left"),
             "when the token expires",
         );
-        let partition = tenancy_flag("partition", &removal.partition);
-        let command = format!("consul cluster token revoke{partition} {}", quoted(id));
+        let scope = Scope::partition(&removal.partition);
+        let command = Command::RevokeJoinToken { scope, id };
         findings.push(finding.command(command));
     }
     for (accessor, expiration) in &facts.logins {
@@ -252,8 +254,7 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             format!("{node} may still have a management token from `consul cluster login`"),
             &format!("at {expiration}, when the token expires"),
         );
-        let flags = crate::commands::tenancy_flags("", "");
-        let command = format!("consul acl token delete{flags} -accessor-id {}", quoted(accessor));
+        let command = Command::DeleteToken { scope: Scope::new("", ""), accessor };
         findings.push(finding.command(command));
     }
     RemovalReport { settled, findings }
@@ -282,7 +283,7 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
         );
         let limit = "Envoy still accepts them from a host that takes over an instance's address.";
         findings.push(
-            Finding::new(Code::RemovalProxies, summary).with_status(Status::Ok).detail(limit),
+            Finding::new(Code::RemovalProxies, summary).with_status(Status::Ok).evidence(limit),
         );
     }
     let drains = proxies.iter().filter_map(|(_, state)| match state {
@@ -306,7 +307,7 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             format!("These proxies have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when they reach a server, or {expiry}"),
         );
-        findings.push(finding.command("consul troubleshoot proxies"));
+        findings.push(finding.command(Command::Proxies));
     }
     if let Some(names) = names(proxies, |it| *it == Enforcement::Unsupported) {
         let summary = format!(
@@ -330,8 +331,9 @@ fn peer_findings(removal: &Removal, peers: &[(PeerName, PeerDelivery)]) -> Vec<F
         let summary = format!("These peers have stored the removal: {names}");
         let limit = "Their proxies enforce it unless they are disconnected, Consul's or too old, \
                      which this cluster cannot see.";
-        findings
-            .push(Finding::new(Code::RemovalPeers, summary).with_status(Status::Ok).detail(limit));
+        findings.push(
+            Finding::new(Code::RemovalPeers, summary).with_status(Status::Ok).evidence(limit),
+        );
     }
     if let Some(names) =
         names(peers, |it| !matches!(it, PeerDelivery::Stored | PeerDelivery::Unsupported))
@@ -341,7 +343,8 @@ fn peer_findings(removal: &Removal, peers: &[(PeerName, PeerDelivery)]) -> Vec<F
             format!("These peers have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when their peering works again, or {expiry}"),
         );
-        findings.push(finding.command("consul peering doctor"));
+        let doctor = Command::Peering { verb: PeeringVerb::Doctor, scope: Scope::NONE, name: "" };
+        findings.push(finding.command(doctor));
     }
     if let Some(names) = names(peers, |it| matches!(it, PeerDelivery::Unsupported)) {
         let summary = format!("These peers are Consul's or too old to refuse {node}: {names}");

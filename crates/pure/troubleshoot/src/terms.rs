@@ -4,12 +4,13 @@ use model::{
     CheckServiceNode, QualifiedName, Timestamp,
     peering::{MemberTerms, Period, PeriodStatus, StoredPeering, UNREACHABLE_HOST},
 };
-use syntax::shell::quoted;
 
 use crate::{
-    commands::tenancy_flag,
+    commands::{Command, PeeringVerb, Scope},
     report::{Code, Finding},
 };
+
+const DAY_NANOS: i64 = 86_400 * 1_000_000_000;
 
 /// Returns the suspensions and the near end dates of both sides, the broken ones first. `row` must
 /// have its live state.
@@ -24,7 +25,7 @@ pub fn periods(row: &StoredPeering, now: Timestamp) -> Vec<Finding> {
             PeriodStatus::Ended(_) => Code::TermsEnded,
             PeriodStatus::Suspended => Code::TermsSuspended,
         };
-        Some(Finding::new(code, format!("{subject} {}", period.notice(now)?)).with_remedy())
+        Some(Finding::new(code, format!("{subject} {}", period.notice(now)?)))
     };
     let period = live.terms.as_ref().map(|terms| terms.period()).unwrap_or_default();
     let own = describe(period, format!("the peering with {peer}")).map(|mut finding| {
@@ -35,16 +36,16 @@ pub fn periods(row: &StoredPeering, now: Timestamp) -> Vec<Finding> {
         if let Some(member) = member.filter(|it| it.group.suspended) {
             let group = &member.group.name;
             finding.summary = format!("{} (from {group})", finding.summary);
-            finding.details = vec![format!("Resuming {group} affects all of its members.")];
-            finding.commands.push(command(row, "resume", group));
+            finding.remedy.text = format!("Resuming {group} affects all of its members.");
+            finding.remedy.push(command(row, PeeringVerb::Resume, group));
         }
         if member.is_none_or(|it| it.own.suspended) {
-            finding.commands.push(command(row, "resume", peer));
+            finding.remedy.push(command(row, PeeringVerb::Resume, peer));
         }
         finding
     });
     let announced = describe(live.peer_period, format!("{peer} reports that the peering"));
-    let mut all: Vec<_> = own.into_iter().chain(announced.map(|it| it.actor(&**peer))).collect();
+    let mut all: Vec<_> = own.into_iter().chain(announced.map(|it| it.in_peer(&**peer))).collect();
     all.sort_by_key(|finding| !finding.is_broken());
     all
 }
@@ -55,8 +56,54 @@ pub fn not_allowed(row: &StoredPeering, service: &QualifiedName) -> Option<Findi
     (!allowed.contains(&service.case_folded())).then(|| {
         let peer = &row.peering.name;
         let summary = format!("{service} is not on this cluster's allow-list for {peer}");
-        let finding = Finding::new(Code::TermsNotAllowed, summary).with_remedy();
+        let finding = Finding::new(Code::TermsNotAllowed, summary);
         with_origin(finding, row, |it| it.own.imports.is_none() && it.group.imports.is_some())
+    })
+}
+
+/// Adds the commands that let a call to `service` pass the term that `finding` reports. A term of
+/// a group or of the peer gets none: changing the first affects other members, and the second
+/// needs the peer's name for this cluster.
+pub(crate) fn with_repair(
+    finding: Finding,
+    row: &StoredPeering,
+    service: &QualifiedName,
+    now: Timestamp,
+) -> Finding {
+    let Some(live) = &row.live else { return finding };
+    let peer: &str = &row.peering.name;
+    let member = live.member_terms.as_deref();
+    let is_group_open =
+        member.is_none_or(|it| !it.group.suspended && it.group.ends_at.is_none_or(|end| end > now));
+    if !is_group_open || !finding.remedy.peer.is_empty() {
+        return finding;
+    }
+    let own = member.map(|it| &it.own).or(live.terms.as_deref());
+    match finding.code {
+        Code::TermsEnded => {
+            // The end of the next day in UTC, so that repeated reports print the same command.
+            let end = Timestamp((now.0 / DAY_NANOS + 2).saturating_mul(DAY_NANOS));
+            finding
+                .fix("Only if the peering should continue, extend it, to this or the agreed date.")
+                .command(command(row, PeeringVerb::EndAt(end), peer))
+                .command(command(row, PeeringVerb::Resume, peer))
+        }
+        Code::TermsNotAllowed if own.is_some_and(|it| it.imports.is_some() && !it.suspended) => {
+            let scope = Scope::partition(&row.peering.partition);
+            finding.command(Command::AddImport { scope, peer, service: &service.to_string() })
+        }
+        _ => finding,
+    }
+}
+
+/// Returns the effect that the terms have while this cluster has no mesh gateway.
+pub fn without_gateway(row: &StoredPeering) -> Option<Finding> {
+    let terms = row.live.as_ref()?.terms.as_ref()?;
+    (terms.hide_instances || terms.has_limits()).then(|| {
+        let peer = &row.peering.name;
+        let summary = format!("nothing is exported to {peer}, whose terms need a mesh gateway");
+        let finding = Finding::new(Code::TermsNoGateway, summary);
+        with_origin(finding, row, |it| it.group.hide_instances || it.group.has_limits())
     })
 }
 
@@ -66,7 +113,7 @@ pub fn hidden(instances: &[CheckServiceNode]) -> Option<Finding> {
     (&**only.dial_address(false).0 == UNREACHABLE_HOST).then(|| {
         let peer = &only.service.peer_name;
         let summary = format!("{peer} hides the addresses of {}", only.service.service);
-        Finding::new(Code::TermsHidden, summary).with_remedy()
+        Finding::new(Code::TermsHidden, summary)
     })
 }
 
@@ -80,11 +127,10 @@ pub(crate) fn with_origin(
     let Some(member) = member.filter(|it| is_inherited(it)) else { return finding };
     let group = &member.group.name;
     finding.summary = format!("{} (from {group})", finding.summary);
-    let command = command(row, "terms set", group);
-    finding.detail(format!("The term is inherited: `{command}` changes it for all members."))
+    let command = command(row, PeeringVerb::SetTerms, group);
+    finding.evidence(format!("The term is inherited: `{command}` changes it for all members."))
 }
 
-fn command(row: &StoredPeering, verb: &str, name: &str) -> String {
-    let flag = tenancy_flag("partition", &row.peering.partition);
-    format!("consul peering {verb}{flag} -name {}", quoted(name))
+fn command<'a>(row: &'a StoredPeering, verb: PeeringVerb, name: &'a str) -> Command<'a> {
+    Command::Peering { verb, scope: Scope::partition(&row.peering.partition), name }
 }

@@ -8,18 +8,19 @@
 mod calls;
 mod directory;
 mod evaluation;
-mod links;
 mod peer_decision;
 mod proxies;
 mod recent_calls;
 mod sidecars;
 
-pub use crate::health::{Health, mesh_endpoints_query};
+pub use crate::{
+    health::{Health, is_sidecar, mesh_endpoints_query},
+    links::{Chains, Link, Links, Origin, ROUTING_KINDS, ServiceRef, WILDCARD, compile},
+};
 pub use calls::{Call, Calls, DeliveryFault, Gateway, GatewayRole};
-pub use directory::{Directory, Listing, Party, Presence, ServiceRef, WILDCARD};
+pub use directory::{Directory, Listing, Party, Presence};
 pub use evaluation::{CallContext, CallState, Reason, evaluate};
-pub use links::{Chains, Link, Links, Origin, ROUTING_KINDS, compile};
 pub use peer_decision::PeerDecision;
 pub use proxies::{ProxyFault, ProxyRow};
 pub use recent_calls::RecentCalls;
-pub use sidecars::{Sidecars, is_sidecar};
+pub use sidecars::Sidecars;

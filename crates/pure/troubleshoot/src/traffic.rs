@@ -9,12 +9,13 @@
 //! then supply the reason, and show whether the application or a proxy sent an error response.
 
 mod cause;
+mod history;
 mod intent;
 
 use std::time::Duration;
 
 use model::{
-    NodeName,
+    NodeName, Timestamp,
     mesh::traffic::{
         CURRENT_AGE, Counts, Coverage, FailedDial, Flow, FlowState, LATEST_PERIOD, LastError,
         Latency, Reason, Slowdown,
@@ -24,7 +25,8 @@ use model::{
 pub(crate) use self::cause::is_wait;
 pub use self::{
     cause::{Cause, Hop},
-    intent::{Context, assess, assess_with},
+    history::{Failures, assess, assess_with},
+    intent::{Context, DeniedBy},
 };
 use crate::report::{Code, Finding, Status};
 
@@ -56,7 +58,7 @@ pub struct Assessment {
     pub last_error: Option<LastError>,
     /// `true` if `cause` is at a mesh gateway of this cluster, on the way to a peer.
     pub fails_at_local_gateway: bool,
-    /// The rule that denies some or all of the latest calls on purpose.
+    /// The rule that denies some or all of the latest calls, if that is no fault.
     pub denial: Option<Cause>,
     /// `true` if the failures are no fault: deliberate denials, or a few stray calls.
     pub is_harmless: bool,
@@ -66,6 +68,12 @@ pub struct Assessment {
     pub slowdown: Option<Slowdown>,
     /// The faults that at least one hop would observe.
     pub coverage: Coverage,
+    /// The count and the start of the failures, if the proxies report them.
+    pub failures: Option<Failures>,
+    /// `true` if the latest calls predict the next one.
+    pub is_current: bool,
+    /// `true` if the pair's history or context shows that the failures are no outage.
+    pub is_at_most_warning: bool,
 }
 
 /// Combines the flows of one pair, with every failure counted as a fault.
@@ -118,6 +126,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
     }
     let failing = first.current.iter().filter(|it| it.flow.latest.failed() > 0);
     let failure_age = failing.map(|it| it.flow.last_call_age).min();
+    let is_current = first.total.is_current();
     let Flow { is_http, recent, latest, latency, last_call_age, last_error, .. } = first.total;
     let witness = cause.and_then(|cause| flows.get(cause.flow));
     let leads_to_peer = |it: &Flow| it.key.destination.iter().any(|end| !end.peer.is_local());
@@ -138,6 +147,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
         failed_dials,
         slowdown,
         coverage,
+        is_current,
         ..Assessment::default()
     }
 }
@@ -163,6 +173,9 @@ impl Default for Assessment {
             failed_dials: Vec::new(),
             slowdown: None,
             coverage: Coverage::FULL,
+            failures: None,
+            is_current: false,
+            is_at_most_warning: false,
         }
     }
 }
@@ -170,20 +183,25 @@ impl Default for Assessment {
 impl Assessment {
     /// Returns the status for a report. An idle path is `Ok`, because no call shows a fault.
     pub fn status(&self) -> Status {
-        let is_current = self.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
-        let fails_most = self.latest.failed().saturating_mul(2) >= self.latest.calls;
         match self.state {
             _ if self.stale_node.is_some() => Status::Unknown,
             _ if self.is_harmless => Status::Ok,
             FlowState::Succeeding if self.has_mostly_client_errors() => Status::Warning,
             FlowState::Idle | FlowState::Succeeding => Status::Ok,
-            FlowState::ApplicationErrors if fails_most && is_current => Status::Broken,
-            FlowState::ApplicationErrors if fails_most => Status::Unknown,
-            FlowState::Degraded | FlowState::ApplicationErrors => Status::Warning,
-            FlowState::FailedEarlier => Status::Unknown,
-            FlowState::Failing if self.cause.is_some_and(Cause::may_be_ordinary) => Status::Unknown,
-            FlowState::Failing => Status::Broken,
+            _ if self.is_at_most_warning || !self.is_failing() => Status::Warning,
+            _ if self.cause.is_some_and(Cause::may_be_ordinary) => Status::Unknown,
+            _ => Status::Broken,
         }
+    }
+
+    /// Returns `true` if enough calls fail for an outage, and the next one is likely to.
+    fn is_failing(&self) -> bool {
+        self.state == FlowState::Failing
+            || (self.state == FlowState::ApplicationErrors && self.is_current && self.fails_most())
+    }
+
+    fn fails_most(&self) -> bool {
+        self.latest.failed().saturating_mul(2) >= self.latest.calls
     }
 
     /// Returns `true` if the source has just made calls, and all of them succeeded, apart from
@@ -219,7 +237,33 @@ impl Assessment {
     pub(crate) fn count_failures(&self) -> Option<String> {
         let failed = self.latest.failed();
         let (calls, when) = (self.latest.calls, self.when());
-        (failed > 0).then(|| format!("{failed} of the latest {calls} calls failed{when}."))
+        let history = self.history().map(|it| format!(" In total: {it}.")).unwrap_or_default();
+        (failed > 0).then(|| format!("{failed} of the latest {calls} calls failed{when}.{history}"))
+    }
+
+    /// Makes the count and the start of the failures, if there are any, the effect of `finding`.
+    pub(crate) fn with_effect(&self, finding: Finding, now: Timestamp) -> Finding {
+        let Some(undated) = self.count_failures() else { return finding };
+        let Some(Failures { count, start_age, is_intermittent }) = self.failures else {
+            return finding.effect(undated);
+        };
+        let (failed, calls, when) = (self.latest.failed(), self.latest.calls, self.when());
+        let total = count.max(failed);
+        let kind = if is_intermittent { "intermittently" } else { "in total" };
+        let age = i64::try_from(start_age.as_nanos()).unwrap_or(i64::MAX);
+        finding
+            .effect(format!("{failed} of the latest {calls} calls failed{when}, {total} {kind}."))
+            .since(Timestamp(now.0.saturating_sub(age).max(0)))
+    }
+
+    /// Returns the failures, if the latest calls do not describe them fully.
+    fn history(&self) -> Option<Failures> {
+        self.failures.filter(|it| it.is_intermittent || it.count > self.latest.failed())
+    }
+
+    /// Returns `true` if calls keep failing between successes, so that a success proves no repair.
+    pub fn is_intermittent(&self) -> bool {
+        self.failures.is_some_and(|it| it.is_intermittent)
     }
 
     /// Dates evidence that is not new, because a paused caller's failures outlast a repair.
@@ -253,12 +297,13 @@ impl Assessment {
         }
         if let Some(cause) = self.cause {
             let outcome = match self.latest.failed() {
-                _ if self.is_denied_on_purpose() => format!("the {calls} are denied on purpose"),
+                _ if self.is_denied_on_purpose() => format!("a rule rejects the {calls}"),
                 _ if self.is_harmless => format!("stray {calls} failed"),
                 0 => "some attempts failed".to_owned(),
                 failed => format!("{} failed", share(failed)),
             };
-            return format!("{outcome}{when}: {}", cause.describe());
+            let history = self.history().map(|it| format!("; {it}")).unwrap_or_default();
+            return format!("{outcome}{when}: {}{history}", cause.describe());
         }
         if self.has_mostly_client_errors() {
             let share = share(self.latest.client_errors);
@@ -333,9 +378,8 @@ impl<'f> Sum<'f> {
         let newest = flows.clone().min_by_key(|it| it.flow.last_call_age)?;
         // Count only the flows whose last call is about as recent as the newest, because an
         // instance that no longer gets calls does not predict the next call. A source's flow counts
-        // for at least `CURRENT_AGE`, because a paused caller will call again.
-        let floor = if newest.hop == Hop::Source { CURRENT_AGE } else { Duration::ZERO };
-        let max_age = newest.flow.last_call_age.saturating_add(MAX_SKEW).max(floor);
+        // for as long as it is current, because a paused caller will call again.
+        let max_age = newest.flow.last_call_age.saturating_add(MAX_SKEW);
         let errors = flows.clone().filter_map(|it| it.flow.last_error.as_ref());
         let total = Flow {
             recent: Counts::default(),
@@ -348,7 +392,8 @@ impl<'f> Sum<'f> {
         for seen in flows {
             sum.total.recent.add(&seen.flow.recent);
             sum.rate += float(seen.flow.recent.calls) / seen.flow.period.as_secs_f64().max(1.0);
-            if seen.flow.last_call_age <= max_age {
+            let is_paused = seen.hop == Hop::Source && seen.flow.is_current();
+            if is_paused || seen.flow.last_call_age <= max_age {
                 sum.total.latest.add(&seen.flow.latest);
                 sum.total.slowdown = sum.total.slowdown.or(seen.flow.slowdown);
                 sum.total.coverage = sum.total.coverage.intersection(seen.flow.coverage);
@@ -370,7 +415,8 @@ impl<'f> Sum<'f> {
         let is_cut_off = |Seen { flow, .. }: &Seen<'_>| {
             let own =
                 flow.latest.failed().saturating_sub(flow.latest.failed_for(Reason::ErrorResponse));
-            flow.state() == FlowState::Failing && own >= flow.latest.calls.max(MIN_CALLS)
+            let in_a_row = flow.unresolved().map_or(own, |it| it.consecutive.max(own));
+            flow.state() == FlowState::Failing && own >= flow.latest.calls && in_a_row >= MIN_CALLS
         };
         let canceled = latest.failed_for(Reason::Canceled);
         match self.total.state() {
@@ -441,9 +487,16 @@ fn root_cause(mut cause: Cause, age: Duration, all: &[Seen<'_>]) -> Cause {
         // An error response can come only from a proxy that has completed the handshake, so ignore
         // the flows without a known source.
         let needs_identity = cause.reason == Reason::ErrorResponse;
+        // Envoy does not log which side closed a connection, so a denial can look canceled.
+        let may_be_refused = cause.reason == Reason::Canceled
+            && all.iter().any(|it| it.index == cause.flow && lacks_data_timing(it.flow));
+        let explains = |reason: Reason| {
+            cause.may_follow_from(reason)
+                || (may_be_refused && matches!(reason, Reason::Denied | Reason::HostRemoved))
+        };
         let found = failures
             .filter(|(seen, ..)| seen.is_identified() || !needs_identity)
-            .filter(|(_, reason, count)| *count > 0 && cause.may_follow_from(*reason))
+            .filter(|(_, reason, count)| *count > 0 && explains(*reason))
             .max_by_key(|(seen, reason, count)| {
                 let is_simultaneous = seen.flow.last_call_age <= age.saturating_add(MAX_SKEW);
                 // A proxy without file descriptors causes the failures at the other gateway.
@@ -460,6 +513,10 @@ fn root_cause(mut cause: Cause, age: Duration, all: &[Seen<'_>]) -> Cause {
 /// is wide, because a proxy reports an unchanged flow less often.
 fn may_explain(flow: &Flow, age: Duration) -> bool {
     flow.last_call_age <= age.saturating_add(CURRENT_AGE)
+}
+
+const fn lacks_data_timing(flow: &Flow) -> bool {
+    !flow.is_http && !flow.coverage.data_timing
 }
 
 fn mean_latency(flows: &[&Flow]) -> Option<Latency> {

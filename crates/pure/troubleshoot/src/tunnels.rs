@@ -30,13 +30,13 @@ pub fn finding(peer: &str, summary: &TunnelSummary, now: Timestamp) -> Option<Fi
                 let finding = Finding::new(code, format!("no tunnel with {peer}: {reason}"));
                 match (problem, summary.role) {
                     (TunnelProblem::NoTunnel, TunnelRole::Hub) => {
-                        finding.detail(format!("For the cause, {fix}.")).actor(peer)
+                        finding.fix(format!("For the cause, {fix}.")).in_peer(peer)
                     }
-                    (TunnelProblem::NoTunnel, _) => finding.with_remedy(),
+                    (TunnelProblem::NoTunnel, _) => finding,
                     (TunnelProblem::PeerUnsupported, _) => {
-                        finding.detail(format!("To fix it, {fix}.")).actor(peer)
+                        finding.fix(format!("To fix it, {fix}.")).in_peer(peer)
                     }
-                    _ => finding.detail(format!("To fix it, {fix}.")),
+                    _ => finding.fix(format!("To fix it, {fix}.")),
                 }
             })
         }
@@ -60,10 +60,10 @@ pub fn finding(peer: &str, summary: &TunnelSummary, now: Timestamp) -> Option<Fi
             } else {
                 return full_link(peer, summary);
             };
-            Finding::new(Code::TunnelDegraded, text).with_remedy()
+            Finding::new(Code::TunnelDegraded, text)
         }
     };
-    Some(finding.details(describe(summary)))
+    Some(finding.evidence_lines(describe(summary)))
 }
 
 /// Returns a warning if transfers fill a direction of the link.
@@ -79,7 +79,7 @@ fn full_link(peer: &str, summary: &TunnelSummary) -> Option<Finding> {
         (false, false) => "link from",
     };
     let text = format!("the {link} {peer} is full: the tunnels carry {megabits:.1} Mbit/s");
-    Some(Finding::new(Code::TunnelLinkFull, text).with_remedy().details(describe(summary)))
+    Some(Finding::new(Code::TunnelLinkFull, text).evidence_lines(describe(summary)))
 }
 
 /// Returns `true` if dials failed and now succeed. Their repeats count the attempts during an
@@ -127,12 +127,12 @@ pub fn cause(peer: &str, summary: &TunnelSummary) -> Option<Finding> {
             }
             _ => return None,
         };
-        Some(Finding::new(code, format!("no tunnel with {peer}: {text}")).with_remedy())
+        Some(Finding::new(code, format!("no tunnel with {peer}: {text}")))
     });
     let mut finding = named.next()?;
     // Anyone can present a certificate to the hub, so it need not have come from the site.
     if summary.role == TunnelRole::Hub {
-        finding.details.push(format!("For its view, run `consul peering doctor` in {peer}."));
+        finding.evidence.push(format!("`consul peering doctor` in {peer} shows its view."));
     }
     Some(finding)
 }

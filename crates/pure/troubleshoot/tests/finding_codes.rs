@@ -29,6 +29,25 @@ fn every_problem_has_a_remedy() {
     }
 }
 
+/// The table's remedy is shown when a finding has no other, so it cannot refer to one.
+#[test]
+fn no_remedy_is_a_filler() {
+    let fillers = [
+        "fix the cause that",
+        "fix the cause,",
+        "the printed",
+        "finding gives",
+        "finding prints",
+        "in the finding",
+        "follow the steps",
+        "review the",
+    ];
+    for code in rows() {
+        let remedy = code.remedy().to_lowercase();
+        assert!(!fillers.iter().any(|it| remedy.contains(it)), "{code}: {remedy}");
+    }
+}
+
 /// Adds the variants that the product code under `path` uses other than in a comparison or a
 /// pattern.
 fn collect_variants(path: &Path, variants: &mut BTreeSet<String>) {

@@ -241,6 +241,7 @@ impl RenderContext<'_> {
     pub(crate) const fn section(&self) -> &'static str {
         match self.data.page.topic {
             PageKind::Overview => "overview",
+            PageKind::Changes => "changes",
             PageKind::Call(_) => "call",
             PageKind::Search { .. } => "search",
             PageKind::Settings => "settings",

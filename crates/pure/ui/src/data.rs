@@ -26,7 +26,10 @@ mod sessions;
 mod tenancies;
 mod traffic;
 
-use model::{Str, Tenancy, Timestamp, acl::Required, config_entry::permissions::required_to_read};
+use model::{
+    Str, Tenancy, Timestamp, acl::Required, change::RecentChanges,
+    config_entry::permissions::required_to_read,
+};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -123,6 +126,7 @@ pub enum Body {
         /// The requested name.
         name: Str,
     },
+    Changes(RecentChanges),
 }
 
 /// Estimated cache cost of a page's data, in store rows. A page displays a few hundred rows, but
@@ -208,6 +212,11 @@ impl Page {
         }
         let body = match &self.topic {
             PageKind::Overview => Body::Overview(Overview::read(reader, self)),
+            PageKind::Changes => {
+                let tenancy = self.location.tenancy.clone();
+                let list = query::ChangeList { tenancy, ..query::ChangeList::default() };
+                Body::Changes(list.select(reader))
+            }
             PageKind::Call(_) => Body::Call(CallChoices::read(reader, &self.location, &peers)),
             PageKind::Search { includes_keys } => {
                 Body::Search(SearchResults::read(reader, self, &peers, &tenancies, *includes_keys))

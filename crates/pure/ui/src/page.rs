@@ -73,6 +73,7 @@ pub enum PageKind {
     Sessions,
     Acl(AclPage),
     Login,
+    Changes,
 }
 
 /// A tab of the peer page.
@@ -119,6 +120,7 @@ impl Page {
             | ["services", _, "instances", _, _, ..] => PageKind::Mesh(MeshPage::parse(&parts)?),
             ["services", name, ..] => PageKind::Service { name: (*name).into() },
             ["overview", ..] => PageKind::Overview,
+            ["changes"] | ["changes", ""] => PageKind::Changes,
             ["call"] => PageKind::Call(CallDraft::from_query(value)),
             ["search"] => PageKind::Search { includes_keys: true },
             ["settings"] => PageKind::Settings,

@@ -6,6 +6,7 @@ mod bar;
 mod button;
 mod call;
 mod callers;
+mod changes;
 mod chart;
 mod checks;
 mod cluster;
@@ -118,6 +119,7 @@ impl PageData {
                 _ => String::new(),
             },
             Body::Search(results) => render_template(&search::View::new(context, results)),
+            Body::Changes(record) => render_template(&changes::View::new(context, record)),
             Body::Settings => render_template(&settings::View::new(context)),
             Body::Peers => render_template(&peers::View::new(context)),
             Body::Peer(peer) => match self.peer(&peer.name) {

@@ -6,23 +6,19 @@
 //! directory.
 
 mod background;
-pub(crate) mod call_trace;
 mod cluster_node;
 mod consul_agents;
 mod coordinate;
 mod damaged_files;
-pub mod destination;
+pub(crate) mod diagnosis;
 mod dial_relay;
-pub(crate) mod doctor;
 pub(crate) mod event_delivery;
 mod followed_cluster;
-mod gateway_dials;
 pub(crate) mod https;
 pub(crate) mod keyring;
 pub(crate) mod member_calls;
 mod options;
 mod proxy_reports;
-pub(crate) mod references;
 mod reload;
 mod remote_exec;
 pub(crate) mod removal;

@@ -9,7 +9,7 @@
 //! contain a token or password.
 
 mod address;
-mod as_agent;
+pub(crate) mod as_agent;
 mod dial;
 mod encode;
 mod error;

@@ -10,6 +10,7 @@ mod dialing_peers;
 pub(crate) mod doctor;
 pub(crate) mod event;
 pub(crate) mod exec;
+mod host_tokens;
 pub(crate) mod info;
 pub(crate) mod intention;
 pub(crate) mod keygen;

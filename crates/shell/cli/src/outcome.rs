@@ -177,7 +177,7 @@ mod tests {
         assert!(!outcome.step(false, "Start"));
         outcome.finding(Finding::new(Code::SetupNotReady, "down"));
         outcome.next("Check", "consul doctor");
-        let text = "done       Write a\\nb\nunchanged  Start\n\nBROKEN   down\n         \
+        let text = "done       Write a\\nb\nunchanged  Start\n\nBROKEN   down\n  Fix       \
                     Repeat the command to check it again.\n\nCheck:\n  consul doctor";
         assert_eq!(outcome.report(), Report::text(text).exit(1));
     }

@@ -221,6 +221,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<tls::CertCreate>(),
     CommandEntry::group(troubleshoot::GROUP),
     CommandEntry::command::<troubleshoot::Call>(),
+    CommandEntry::command::<troubleshoot::Changes>(),
     CommandEntry::command::<troubleshoot::Ports>(),
     CommandEntry::command::<troubleshoot::Proxies>(),
     CommandEntry::command::<troubleshoot::Proxy>(),

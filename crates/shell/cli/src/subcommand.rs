@@ -120,6 +120,9 @@ pub(crate) struct Action {
     pub(crate) flags: fn() -> Vec<FlagDoc>,
     /// Parses the arguments after the command name and runs the subcommand.
     pub(crate) run: for<'a> fn(Vec<String>, &'a mut Environment) -> CommandFuture<'a>,
+    /// Parses the arguments without running the subcommand.
+    #[cfg(test)]
+    pub(crate) parse: fn(Vec<String>) -> Result<(), String>,
 }
 
 /// The future of a running subcommand.
@@ -152,7 +155,12 @@ impl CommandEntry {
     }
 
     pub(crate) const fn action_for<V: Subcommand>() -> Action {
-        Action { flags: flag_docs::<V>, run: parse_and_run::<V> }
+        Action {
+            flags: flag_docs::<V>,
+            run: parse_and_run::<V>,
+            #[cfg(test)]
+            parse: parse_only::<V>,
+        }
     }
 }
 
@@ -185,6 +193,18 @@ fn parse_and_run<V: Subcommand>(
         let outcome = command.run(&mut call).await;
         add_hints(outcome, &call, stray_name)
     })
+}
+
+#[cfg(test)]
+fn parse_only<V: Subcommand>(argv: Vec<String>) -> Result<(), String> {
+    let mut command = V::default();
+    let mut set = FlagSet::default();
+    command.flags(&mut set);
+    let args = parse_flags(&mut set, argv, V::ARGUMENTS, V::PAGE.path)
+        .map_err(|failure| format!("{failure:?}"))?;
+    let is_accepted =
+        matches!(V::ARGUMENTS, PositionalArgs::Accepted | PositionalArgs::Interspersed);
+    if is_accepted || args.is_empty() { Ok(()) } else { Err(format!("stray arguments: {args:?}")) }
 }
 
 /// Returns the positional arguments.

@@ -34,6 +34,8 @@ pub(crate) async fn request(agent: &Agent, partition: Str, name: PeerName) -> Di
         // The DNS port is open by default, but many clusters never use it.
         is_dns_required: dns == DnsAccess::None && agent::has_served_dns(agent.metrics()),
         skips_export_dials: false,
+        time_limit_ms: None,
+        requester: None,
         partition,
         name,
         domain: config.dns.domain.trim_end_matches('.').into(),

@@ -13,6 +13,7 @@ mod authorize;
 mod autopilot;
 mod ca;
 pub(crate) mod catalog;
+mod changes;
 mod cluster_login;
 mod config;
 mod coordinate;
@@ -286,6 +287,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/configuration", [GET, PUT], autopilot::configuration),
     endpoint!("/v1/operator/autopilot/health", [GET], autopilot::health),
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
+    endpoint!("/v1/operator/changes", [GET], changes::list),
     endpoint!("/v1/operator/import-quota", [GET, PUT], import_quota::configuration),
     endpoint!("/v1/operator/peering-group/", [GET, PUT, DELETE], peering_group::handle),
     endpoint!("/v1/operator/peering-terms", [GET], peering_terms::list),

@@ -13,6 +13,9 @@ use crate::errors::ApiError;
 use crate::spare::SpareDescriptor;
 use crate::transport::ApiRequest;
 
+const PATH: &str = "/v1/agent/connect/proxy-ack";
+/// Maximum time by which the announcement of an exit delays it.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that new listeners get to bind before their errors are read.
 const BIND_DELAY: Duration = Duration::from_millis(100);
 /// Minimum time between acknowledgements, so that a burst of updates costs one request.
@@ -34,6 +37,31 @@ pub(crate) struct Position {
     pub(crate) removals_index: Option<u64>,
 }
 
+/// Tells the agent that the proxy `id` exits on purpose. If that fails, the exit counts as a crash.
+pub(crate) async fn announce_exit(
+    connect: ClientFactory<'_>,
+    id: &str,
+    position: &Receiver<Position>,
+    counters: &Counters,
+) {
+    let Position { stream, in_stream: updates, total, removals_index } = *position.borrow();
+    if total == 0 {
+        return;
+    }
+    let announcing = async {
+        counters.wait_until_applied(total).await;
+        let error = counters.bind_error();
+        let ack = Acknowledgement { stream, updates, error, removals_index, stopping: true };
+        let (Ok(body), Ok(client)) = (serde_json::to_value(&ack), connect()) else { return };
+        let path = format!("{PATH}/{id}");
+        let sending = client.send(&ApiRequest::new(Method::PUT, &path).json(&body));
+        if let Err(error) = sending.await {
+            tracing::debug!("cannot announce the exit to the agent: {error}");
+        }
+    };
+    let _ = timeout(EXIT_TIMEOUT, announcing).await;
+}
+
 /// Acknowledges the updates of the registered proxy `id`, until `position` closes.
 pub(crate) async fn acknowledge_updates(
     connect: ClientFactory<'_>,
@@ -41,7 +69,7 @@ pub(crate) async fn acknowledge_updates(
     mut position: Receiver<Position>,
     counters: &Counters,
 ) {
-    let path = format!("/v1/agent/connect/proxy-ack/{id}");
+    let path = format!("{PATH}/{id}");
     let mut delivered = None;
     let mut ignored_stream = None;
     let mut repeat_at = Instant::now();
@@ -62,6 +90,7 @@ pub(crate) async fn acknowledge_updates(
             updates: in_stream,
             error: counters.bind_error(),
             removals_index,
+            stopping: false,
         };
         if delivered.as_ref() == Some(&ack) && Instant::now() < repeat_at {
             continue;

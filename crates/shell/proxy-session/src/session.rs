@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, mpsc, watch::Sender};
 use tokio_util::sync::CancellationToken;
 
 use crate::access::TokenStatus;
-use crate::acknowledge::{Position, acknowledge_updates};
+use crate::acknowledge::{Position, acknowledge_updates, announce_exit};
 use crate::agent_client::{AgentClient, ClientFactory};
 use crate::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
 use crate::errors::SessionError;
@@ -140,10 +140,16 @@ impl<'s> Session<'s> {
             () = interrupted() => {}
         }
         withdraw.cancel();
+        let leaving = Box::pin(async {
+            if let ProxySource::Registered(id) = source {
+                announce_exit(connect, id, &position.subscribe(), &counters).await;
+            }
+            withdrawn.cancelled().await;
+        });
         tokio::select! {
             result = &mut running => return result,
             () = &mut following => return Ok(()),
-            _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawn.cancelled()) => {}
+            _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, leaving) => {}
         }
         tracing::info!("stopped accepting connections; draining the open ones");
         stop.cancel();

@@ -112,6 +112,9 @@ impl ConnectionContext {
             reason = poll_when_woken(interrupted) => reason,
         };
         match close_reason {
+            CloseReason::Revoked if downstream.is_remote_removed() => {
+                call.fail(Reason::HostRemoved, "")
+            }
             CloseReason::Revoked => call.fail(Reason::Denied, "the caller is no longer authorized"),
             CloseReason::IdleTimeout => call.fail(Reason::IdleTimeout, "no response arrived"),
             _ => {}

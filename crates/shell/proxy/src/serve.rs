@@ -203,6 +203,9 @@ impl Server {
                 self.connections.record(&downstream.stream, &downstream.chain, &uri).set_denied();
                 let flow = downstream.chain.flow_of(&uri);
                 match downstream.chain.current() {
+                    _ if reason == HOST_WAS_REMOVED => {
+                        self.count_failure(flow, Reason::HostRemoved, "")
+                    }
                     Some(_) => self.count_failure(flow, Reason::Denied, ""),
                     None => self.count_failure(flow, Reason::Other, &reason),
                 }

@@ -30,7 +30,7 @@ pub(crate) async fn raise_apply_version(
             continue;
         };
         match proposer
-            .propose(rt::request_id(), &Command::RaiseApplyVersion { version }, None)
+            .propose(rt::request_id(), &Command::RaiseApplyVersion { version }, None, None)
             .await
         {
             Ok(_) => continue,

@@ -296,7 +296,7 @@ impl Comparator {
             let responses: Vec<_> = servers.iter().map(unknown).collect();
             return Ok(Comparison::of(0, compared_at, &responses));
         }
-        self.proposer.propose(rt::request_id(), &marker, None).await?;
+        self.proposer.propose(rt::request_id(), &marker, None, None).await?;
         let index = self.view.publisher.marked_index();
         let asked: Vec<_> = servers.iter().map(|(server, _)| self.ask(server, index)).collect();
         let digests = join_all(asked).await;

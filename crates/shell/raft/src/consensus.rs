@@ -93,12 +93,13 @@ impl Consensus {
         request: RequestId,
         command: Command,
     ) -> Result<Reply, ProposeError> {
-        self.inner.proposer.propose(request, &command, None).await
+        self.inner.proposer.propose(request, &command, None, None).await
     }
 
     /// Like [`Self::propose`], for a request whose earlier attempt may have been applied.
     /// `first_attempt_index` is a [`Store::index`], not a Raft index, that the sender had seen
     /// before its first attempt. Pass `None` if no attempt can have been applied.
+    /// `accessor` identifies the token in the record of changes.
     ///
     /// # Errors
     /// [`ProposeError::ReplyEvicted`] if the request is not in the reply cache, but replies after
@@ -108,8 +109,9 @@ impl Consensus {
         request: RequestId,
         command: &Command,
         first_attempt_index: Option<u64>,
+        accessor: Option<model::Str>,
     ) -> Result<Reply, ProposeError> {
-        self.inner.proposer.propose(request, command, first_attempt_index).await
+        self.inner.proposer.propose(request, command, first_attempt_index, accessor).await
     }
 
     /// Waits until this server is the leader and has applied all entries committed before its

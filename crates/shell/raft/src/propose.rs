@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use model::join::RemovalChange;
+use model::{Str, join::RemovalChange};
 use openraft::{
     Raft,
     async_runtime::watch::WatchReceiver,
@@ -83,6 +83,7 @@ impl Proposer {
         request_id: RequestId,
         command: &Command,
         first_attempt_index: Option<u64>,
+        accessor: Option<Str>,
     ) -> Result<Reply, ProposeError> {
         let current = self.view.publisher.version().store.apply_version();
         // Check `RaiseApplyVersion` against this server's highest supported version, because
@@ -93,7 +94,7 @@ impl Proposer {
         };
         check_version(required, command.name(), current)?;
         let (now, wall_clock) = self.time_of(command);
-        let annotations = Annotations { wall_clock, first_attempt_index };
+        let annotations = Annotations { wall_clock, first_attempt_index, accessor };
         let bytes = command.encode_entry(FORMAT, now, request_id, annotations)?;
         let size = bytes.len();
         if size > self.max_command_bytes {

@@ -10,6 +10,7 @@
 //! soon as another server leads. The store caches replies by request ID, so a command that is
 //! committed twice under one ID is applied once.
 
+pub(crate) mod accessor;
 mod command_metrics;
 mod directory;
 pub(crate) mod gate;
@@ -118,7 +119,9 @@ impl Replica {
         request: RequestId,
         command: Command,
     ) -> Result<Accepted, RpcError> {
-        self.commit_attempt(request, None, &command).await
+        let accessor =
+            accessor::current().filter(|_| state::changes::needs_accessor(&self.store(), &command));
+        self.commit_attempt(request, None, &command, accessor).await
     }
 
     /// Like [`Self::commit`]. If an earlier attempt may have been applied, `repeated_after` is a
@@ -128,6 +131,7 @@ impl Replica {
         request: RequestId,
         repeated_after: Option<u64>,
         command: &Command,
+        accessor: Option<Str>,
     ) -> Result<Accepted, RpcError> {
         self.wait_ready().await.map_err(|error| self.defer_to_successor(error))?;
         if command.since() > self.store().apply_version() {
@@ -136,7 +140,8 @@ impl Replica {
         let (name, start) = (metric_name(command), rt::now());
         // Boxed because this future is large and is embedded in the future of every caller.
         let reply =
-            Box::pin(self.consensus().propose_retry(request, command, repeated_after)).await;
+            Box::pin(self.consensus().propose_retry(request, command, repeated_after, accessor))
+                .await;
         let elapsed = rt::now().saturating_duration_since(start);
         if reply.is_ok() {
             self.metrics().count("raft.apply");

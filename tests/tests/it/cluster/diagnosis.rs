@@ -45,7 +45,7 @@ fn client_agent_diagnoses_the_cluster_with_and_without_a_leader() {
     let (_, report) = diagnose(&dc).unwrap();
     let has_new_leader = report["Leader"].as_str().is_some_and(|leader| leader != old_leader);
     assert!(has_new_leader, "the doctor did not wait for the election: {report}");
-    assert_eq!(wait_for_codes(&dc, 1, &[DOWN, "quorum.no-tolerance"])["FailureTolerance"], 0);
+    assert_eq!(wait_for_codes(&dc, 0, &[DOWN, "quorum.no-tolerance"])["FailureTolerance"], 0);
     dc.kill_leader();
     assert_eq!(wait_for_codes(&dc, 1, &["quorum.no-leader", DOWN, DOWN])["Leader"], Value::Null);
 

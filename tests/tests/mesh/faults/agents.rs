@@ -247,7 +247,7 @@ fn logged_failures_and_refused_joins_are_findings_until_they_end() {
     expect(
         dc.agent("dc-c1"),
         &["certificate.expiring", "proxy.never-connected", "settings.no-grpc"],
-        &["consul reload on dc-c3", "dc-c3 has no gRPC port"],
+        &["`consul reload`", "Do this on dc-c3", "dc-c3 has no gRPC port"],
     );
     dc.agent("dc-c3").request("PUT", "/v1/agent/service/deregister/web", "").unwrap();
 

@@ -21,6 +21,8 @@ pub(super) fn sidecar() -> Vec<Fault> {
         ),
         Fault::new("the caller's sidecar is stopped", |system| system.stop(Hop::Sidecar(Caller)))
             .broken(Caller, "proxy.disconnected", &["is disconnected", "Start it on that node"])
+            .fixed_by("consul connect ")
+            .followed_by(|system, _| system.start_proxy(Hop::Sidecar(Caller)))
             .also(Caller, "troubleshoot proxies", &["web-sidecar-proxy", "is disconnected"]),
         Fault::new("the caller's sidecar is frozen", |system| system.freeze(Hop::Sidecar(Caller)))
             .broken(Caller, "proxy.frozen", &["web-sidecar-proxy", "not respond", "restart it"]),
@@ -214,7 +216,7 @@ pub(super) fn tokens() -> Vec<Fault> {
             let token = system.cluster(Caller).create_token(&[], "");
             system.set_flags(format!("-token={}", token.secret));
         })
-        .unknown(Caller, "source.hidden", &["needs service:read", "ACLs may hide"])
+        .unknown(Caller, "source.hidden", &["needs service:read", "consul cluster login"])
         .call_succeeds(),
         Fault::new("DNS has no token", |system| {
             system.cluster(Caller).request("PUT", "/v1/agent/token/dns", &json!({"Token": ""}));

@@ -134,7 +134,7 @@ fn server_faults() -> Vec<ClusterFault> {
             plant: |cluster| restart(cluster, SERVER, remove_version_limit),
             expected: vec![warning(
                 "version.skew",
-                &["apply version 5: dc-s1, dc-s2", "raft_max_apply_version is removed"],
+                &["apply version 5: dc-s1, dc-s2", "Remove raft_max_apply_version"],
             )],
             gauges: &[],
             repair: |cluster| {
@@ -146,7 +146,7 @@ fn server_faults() -> Vec<ClusterFault> {
             name: "one of three servers is dead",
             plant: |cluster| cluster.datacenter.kill(SERVER),
             expected: vec![
-                broken("server.unreachable", &["dc-s3 is unreachable", "Restart the agent"]),
+                warning("server.unreachable", &["dc-s3 is unreachable", "Restart the agent"]),
                 warning("quorum.no-tolerance", &["2 of 3 voters", "Repair or replace dc-s3"]),
             ],
             gauges: &[(r#"doctor_findings{code="quorum.no-tolerance"}"#, 1)],
@@ -165,7 +165,7 @@ fn server_faults() -> Vec<ClusterFault> {
         ClusterFault {
             name: "a server is frozen",
             plant: |cluster| signal(cluster, "STOP"),
-            expected: vec![broken("server.unreachable", &["dc-s3 is unreachable", "Restart"])],
+            expected: vec![warning("server.unreachable", &["dc-s3 is unreachable", "Restart"])],
             gauges: &[],
             repair: |cluster| signal(cluster, "CONT"),
         },
@@ -225,7 +225,7 @@ fn certificate_faults() -> Vec<ClusterFault> {
             },
             expected: vec![warning(
                 "certificate.expiring",
-                &["server.pem", "expires in 23 hours", "consul reload on dc-s3"],
+                &["server.pem", "expires in 23 hours", "`consul reload`", "On dc-s3"],
             )],
             gauges: GAUGES,
             repair: |cluster| renew_certificate(cluster, 900, 365),
@@ -271,7 +271,7 @@ fn gossip_faults() -> Vec<ClusterFault> {
         ClusterFault {
             name: "a client agent is dead",
             plant: |cluster| cluster.datacenter.kill(CLIENT),
-            expected: vec![warning("member.failed", &["dc-c1 does not respond", "start it"])],
+            expected: vec![warning("member.failed", &["dc-c1 does not respond", "Start dc-c1"])],
             gauges: &[],
             repair: |_| {},
         },

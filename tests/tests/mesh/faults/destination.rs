@@ -16,7 +16,7 @@ pub(super) fn sidecar() -> Vec<Fault> {
             .broken(Destination, "sidecar.missing", &["api has no sidecar", "sidecar_service"])
             .peering_doctor(Caller, &["api: imported without a sidecar"]),
         Fault::new("the destination's sidecar is stopped", |system| system.stop(SIDECAR))
-            .broken(Destination, "sidecar.down", &["sidecar of api", "is down", "consul connect"])
+            .broken(Destination, "sidecar.down", &["sidecar of api", "is down", "consul-proxy@api"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "is disconnected"])
             .peering_doctor(Destination, &["api-sidecar-proxy"]),
         Fault::new("the destination's sidecar is frozen", |system| system.freeze(SIDECAR))
@@ -59,7 +59,7 @@ pub(super) fn application() -> Vec<Fault> {
         .broken(
             Destination,
             "application.port",
-            &["a closed port", "Correct local_service_port"],
+            &["a closed port", "Correct `local_service_port`"],
         ),
         Fault::new("the service is in maintenance", |system| {
             system.start_maintenance(Destination, "-service=api");

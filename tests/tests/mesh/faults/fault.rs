@@ -111,6 +111,13 @@ impl Fault {
             ("", None) => Ok(()),
             // The commands of an unchecked hop only gather facts.
             ("", Some(_)) if self.expected.status == "unknown" => Ok(()),
+            ("", Some(_))
+                if commands
+                    .iter()
+                    .all(|it| report::is_diagnostic(it) || report::starts_proxy(it)) =>
+            {
+                report::apply_remedy(system.cluster(self.actor).agent(), &finding).map(drop)
+            }
             // A peer withholds the names of its proxies, so the details have only a template.
             (start, None) if is_peer && finding["Details"].to_string().contains(start) => Ok(()),
             (start, Some(command)) if !start.is_empty() && command.starts_with(start) => {
@@ -192,7 +199,8 @@ fn wait_for_no_findings(system: &System) -> Result<(), String> {
             report::wait_until_healthy(agent, command)?;
         }
         if system.is_peered() {
-            let doctor = || report::expect_output(agent, "peering doctor", Some(0), &["OK"]);
+            let prints = |text| report::expect_output(agent, "peering doctor", Some(0), &[text]);
+            let doctor = || prints("OK").or_else(|_| prints(" intermittent"));
             poll::until(STEP_TIMEOUT, doctor)?;
         }
     }

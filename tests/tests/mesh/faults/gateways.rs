@@ -17,7 +17,7 @@ pub(super) fn own() -> Vec<Fault> {
             .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "-gateway=mesh"])
             .also(Caller, "troubleshoot proxies", &["mesh-gateway", "is disconnected"]),
         Fault::new("the peer's gateway is stopped", |system| system.stop(REMOTE))
-            .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul connect"])
+            .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul-gateway"])
             .peering_doctor(Destination, &["mesh gateway"]),
         Fault::new("the peer's gateway is frozen", |system| system.freeze(REMOTE))
             .broken(Destination, "gateway.unresponsive", &["mesh gateway", "frozen"])
@@ -80,7 +80,7 @@ pub(super) fn behind() -> Vec<Fault> {
         .broken(
             Destination,
             "sidecar.down",
-            &["sidecar of api", "is down", "consul connect"],
+            &["sidecar of api", "is down", "consul-proxy@api"],
         ),
         Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
             .broken(Destination, "gateway.cannot-reach", &["cannot reach the proxy of api"])

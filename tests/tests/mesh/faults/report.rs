@@ -17,7 +17,7 @@ pub(super) struct Expected {
     /// Alternatives are separated by `|`.
     pub(super) code: &'static str,
     pub(super) status: &'static str,
-    /// Parts of the summary or the details.
+    /// Parts of the summary, the details or the commands.
     pub(super) texts: Vec<&'static str>,
 }
 
@@ -52,7 +52,13 @@ impl Report {
 
     /// Succeeds if the exit code is 0 and every finding is OK.
     pub(super) fn expect_healthy(&self) -> Result<(), String> {
-        let is_ok = self.findings.iter().all(|finding| finding["Status"] == "ok");
+        // The faults of a table follow each other on one pair, so their failures do recur.
+        let recurs = |it: &Value| {
+            let hop = it["Code"].as_str().and_then(|code| code.split('.').next());
+            matches!(hop, Some("traffic" | "inbound" | "local-gateway"))
+                && it.to_string().contains(" intermittent")
+        };
+        let is_ok = self.findings.iter().all(|it| it["Status"] == "ok" || recurs(it));
         if is_ok && self.is_success() { Ok(()) } else { Err(self.describe()) }
     }
 
@@ -75,7 +81,7 @@ impl Report {
             (false, false) => 0,
         };
         let is_expected = |finding: &&Value| {
-            let prose = prose(finding).join("\n");
+            let prose = [prose(finding), commands(finding)].concat().join("\n");
             expected.code.split('|').any(|code| finding["Code"] == code)
                 && finding["Status"] == expected.status
                 && expected.texts.iter().all(|text| prose.contains(text))
@@ -108,6 +114,17 @@ fn prose(finding: &Value) -> Vec<&str> {
 
 pub(super) fn commands(finding: &Value) -> Vec<&str> {
     finding["Commands"].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
+}
+
+/// Returns `true` for a command that only gathers facts.
+pub(super) fn is_diagnostic(line: &str) -> bool {
+    let starts = ["doctor", "peering doctor", "troubleshoot", "config read"];
+    starts.iter().any(|start| line.starts_with(&format!("consul {start}")))
+}
+
+/// Returns `true` for a command that never exits. The tests in `setup::planted` run it on a host.
+pub(super) fn starts_proxy(line: &str) -> bool {
+    line.starts_with("consul connect proxy ") || line.starts_with("consul connect envoy ")
 }
 
 /// Runs `consul LINE`, and returns its exit code with its output, or its errors if it has none.
@@ -181,18 +198,20 @@ pub(crate) fn wait_until_healthy_except(
 }
 
 /// Pastes the commands of `finding` into a shell whose `consul` talks to `agent`, and returns
-/// their output.
+/// their output. The caller has to start any proxy.
 pub(super) fn apply_remedy(agent: &Agent, finding: &Value) -> Result<String, String> {
     let mut printed = String::new();
     let directory = agent.spec.binary.parent().ok_or("the binary has no directory")?;
     let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap_or_default());
-    for line in commands(finding) {
+    for line in commands(finding).into_iter().filter(|line| !starts_proxy(line)) {
         let mut shell = agent::consul_command(Path::new("sh"));
         shell.args(["-ec", line]).env("PATH", &path).stdin(Stdio::null());
         shell.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.spec.http_port));
         shell.envs(agent.token.iter().map(|token| ("CONSUL_HTTP_TOKEN", token)));
         let output = shell.output().map_err(|e| e.to_string())?;
-        if !output.status.success() {
+        // A diagnosis exits with 1 or 3 while the fault lasts.
+        let has_report = matches!(output.status.code(), Some(1 | 3)) && !output.stdout.is_empty();
+        if !(output.status.success() || (is_diagnostic(line) && has_report)) {
             return Err(format!("the remedy `{line}` failed: {output:?}"));
         }
         printed.push_str(&String::from_utf8_lossy(&output.stdout));

@@ -16,6 +16,10 @@ const LOOKBACK: Duration = Duration::from_secs(2);
 /// proxy backs off, the deadline moves by the excess.
 const PROPAGATION: Duration = Duration::from_secs(2);
 pub(super) const TRACE_INTERVAL: Duration = Duration::from_millis(2_500);
+/// The causes that both commands read from the peer's store. Others depend on the moment of a probe
+/// or of a proxy's report.
+const STORED_CAUSES: [&str; 4] =
+    ["export.missing", "intention.missing", "intention.l7-denied", "application.maintenance"];
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timing {
@@ -64,6 +68,8 @@ pub(super) struct Observation {
     start: Instant,
     pub(super) outcome: Outcome,
     outcome_since: Instant,
+    /// Number of runs of failed calls that the caller has seen.
+    episodes: usize,
     last_error: Option<String>,
     pub(super) trace: Diagnosis,
     pub(super) doctor: Diagnosis,
@@ -78,12 +84,42 @@ impl Observation {
         });
         let calls = pair.caller.wait_for_call_after(start);
         let (outcome, outcome_since) = Outcome::of(&calls, start - LOOKBACK);
+        let episodes = calls.split(|it| it.error.is_none()).filter(|it| !it.is_empty()).count();
         let last_error = calls.into_iter().rev().find_map(|call| call.error);
-        Self { start, outcome, outcome_since, last_error, trace, doctor }
+        Self { start, outcome, outcome_since, episodes, last_error, trace, doctor }
+    }
+
+    /// Returns `true` if the calls succeed, and the caller's own earlier failures were frequent and
+    /// recent enough for the report of intermittent failures that `seen` consists of.
+    pub(super) fn confirms_recurrence(&self, seen: &Diagnosis) -> bool {
+        // The documented limits, with 10 seconds for the delay of a report.
+        let (episodes, seconds) = match seen.verdict {
+            Verdict::Warning => (3, 310),
+            Verdict::Broken => (5, 70),
+            _ => return false,
+        };
+        self.outcome == Outcome::AllSucceed
+            && self.episodes >= episodes
+            && self.start <= self.outcome_since + Duration::from_secs(seconds)
+            && seen.is_only_intermittent()
     }
 
     fn agrees(&self, active: &[Change]) -> bool {
-        self.outcome.allows(self.trace.verdict) && self.is_doctor_right(active)
+        let recurs = self.confirms_recurrence(&self.trace);
+        (recurs || self.outcome.allows(self.trace.verdict))
+            && self.is_doctor_right(active)
+            && self.has_one_cause(active)
+    }
+
+    /// Compares the first broken findings while a single fault fails every call. `doctor` may lead
+    /// with a second fault, which need not be on the call's path.
+    fn has_one_cause(&self, active: &[Change]) -> bool {
+        let faults = active.iter().filter(|change| change.is_harmful).count();
+        let codes = [self.trace.first_broken(), self.doctor.first_broken()];
+        let [Some(traced), Some(surveyed)] = codes else { return true };
+        let is_comparable =
+            self.outcome == Outcome::AllFail && faults == 1 && STORED_CAUSES.contains(&traced);
+        !is_comparable || traced == surveyed
     }
 
     /// `doctor` also reports the faults that calls survive, such as a stopped server, and harmless
@@ -91,7 +127,11 @@ impl Observation {
     fn is_doctor_right(&self, active: &[Change]) -> bool {
         let Diagnosis { verdict, findings, .. } = &self.doctor;
         if self.outcome != Outcome::AllSucceed {
-            self.outcome.allows(*verdict)
+            // A rule that names the caller is deliberate.
+            let is_denied = self.trace.problems().any(|code| code == "intention.denied");
+            self.outcome.allows(*verdict) || (is_denied && *verdict == Verdict::Warning)
+        } else if self.confirms_recurrence(&self.doctor) {
+            true
         } else if active.is_empty() {
             *verdict == Verdict::Ok
         } else if active.iter().any(|change| change.is_harmful) {

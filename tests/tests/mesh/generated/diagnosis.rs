@@ -41,6 +41,17 @@ impl Diagnosis {
         }
     }
 
+    /// Returns `true` if all problems are failures that recur, as a series of faults causes them.
+    pub(super) fn is_only_intermittent(&self) -> bool {
+        let mut problems = self.findings.iter().filter(|finding| finding["Status"] != "ok");
+        self.problems().next().is_some()
+            && problems.all(|finding| finding.to_string().contains(" intermittent"))
+    }
+
+    pub(super) fn first_broken(&self) -> Option<&str> {
+        self.findings.iter().find(|finding| finding["Status"] == "broken")?["Code"].as_str()
+    }
+
     /// Returns the codes of the findings that are not OK.
     pub(super) fn problems(&self) -> impl Iterator<Item = &str> {
         let problems = self.findings.iter().filter(|finding| finding["Status"] != "ok");

@@ -64,6 +64,9 @@ pub struct Acknowledgement {
     /// [`RemovedHosts::index`] of the applied lists. A proxy that ignores them omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removals_index: Option<u64>,
+    /// `true` if the proxy was told to exit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stopping: bool,
 }
 
 /// A built-in mesh gateway's report to `/v1/agent/connect/proxy-tunnels`.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use model::{
     Str,
     mesh::traffic::{
-        CURRENT_AGE, Counts, Coverage, FailedDial, Flow, FlowKey, FlowState, LATEST_PERIOD,
-        LastError, Reason, Traffic, WINDOW,
+        CURRENT_AGE, Counts, Coverage, FAILURE_RETENTION, FailedDial, Flow, FlowKey, FlowState,
+        LATEST_PERIOD, LastError, Reason, Traffic, WINDOW,
     },
 };
 
-use super::{batch::Batch, histogram::Histogram, slowdown::ResponseTimes};
+use super::{batch::Batch, failures::Failures, histogram::Histogram, slowdown::ResponseTimes};
 
 /// Calls leave the window in steps of this length.
 const STEP_SECONDS: u64 = 10;
@@ -49,6 +49,7 @@ struct History {
     /// `None` until there is a response time. Envoy reports none for TCP.
     response_times: Option<Box<ResponseTimes>>,
     coverage: Coverage,
+    failures: Failures,
 }
 
 /// Numbers of calls by their second and their outcome.
@@ -138,6 +139,7 @@ impl History {
             failed_dials: Vec::new(),
             response_times: None,
             coverage: Coverage::default(),
+            failures: Failures::default(),
         }
     }
 
@@ -199,6 +201,10 @@ impl History {
         current.merge(&batch.latency);
         self.is_http = batch.is_http;
         self.last_call_at = now;
+        // Without both ends, the successes are in another flow and could not end a series.
+        if self.key.source.is_some() && self.key.destination.is_some() {
+            self.failures.add(&batch.counts, now);
+        }
         self.by_step.add(step_of(now), &batch.counts, start_of_window(now));
         let oldest = (now.as_secs() + 1).saturating_sub(LATEST_PERIOD.as_secs());
         self.by_second.add(now.as_secs(), &batch.counts, oldest);
@@ -207,6 +213,10 @@ impl History {
             error.detail = printable(error.detail);
             self.last_error = Some(Box::new((now, error)));
         }
+    }
+
+    const fn is_recent(&self, now: Duration) -> bool {
+        self.last_call_at.as_secs() >= start_of_window(now)
     }
 
     fn has_failures(&self) -> bool {
@@ -228,6 +238,7 @@ impl History {
             failed_dials: dials.map(|(dial, _)| dial.clone()).collect(),
             slowdown: slowdown.filter(|_| last_call_age <= CURRENT_AGE),
             coverage: self.coverage,
+            history: self.failures.history().cloned().map(Box::new),
             ..Flow::new(self.key.clone(), self.is_http)
         }
     }
@@ -242,7 +253,9 @@ impl History {
         let start = Duration::from_secs(start_of_window(now));
         let [mut latency, previous] = self.latency.clone();
         latency.merge(&previous);
-        let error = self.last_error.as_deref().filter(|(at, _)| *at >= start);
+        let is_lasting =
+            self.failures.history().is_some_and(|it| it.recurs() || it.consecutive > 0);
+        let error = self.last_error.as_deref().filter(|(at, _)| is_lasting || *at >= start);
         // Add a second, because the first batch holds the calls of about one second before it
         // arrived.
         let lifetime = now.saturating_sub(self.first_call_at) + Duration::from_secs(1);
@@ -294,15 +307,21 @@ impl Window {
 
     pub fn traffic(&mut self, now: Duration) -> Traffic {
         self.expire(now);
-        Traffic {
-            flows: self.flows.iter().map(|history| history.flow(now)).collect(),
-            is_truncated: self.truncated_at.is_some(),
-        }
+        let flows = self.flows.iter().filter_map(|history| {
+            let flow = history.flow(now);
+            (history.is_recent(now) || flow.unresolved().is_some()).then_some(flow)
+        });
+        Traffic { flows: flows.collect(), is_truncated: self.truncated_at.is_some() }
     }
 
     fn expire(&mut self, now: Duration) {
         let start = start_of_window(now);
-        self.flows.retain(|history| history.last_call_at.as_secs() >= start);
+        let has_room = self.flows.len() < Traffic::MAX_FLOWS;
+        self.flows.retain(|it| {
+            let is_remembered = it.failures.history().is_some()
+                && now.saturating_sub(it.last_call_at) < FAILURE_RETENTION;
+            it.is_recent(now) || (has_room && is_remembered)
+        });
         self.flows.shrink_to_fit();
         self.truncated_at.take_if(|at| at.as_secs() < start);
     }

@@ -14,6 +14,9 @@ pub struct ProxyStatus {
     pub software: String,
     pub state: ConfigState,
     pub connected: bool,
+    /// `true` if the built-in proxy announced a clean exit on its latest stream.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
     /// Time at which the latest stream received its first configuration.
     pub connected_at: Option<Timestamp>,
     pub last_acknowledged_at: Option<Timestamp>,

@@ -17,6 +17,8 @@ pub const WINDOW: Duration = Duration::from_secs(60);
 pub const LATEST_PERIOD: Duration = Duration::from_secs(4);
 /// Age beyond which failed calls no longer prove that the next call would fail.
 pub const CURRENT_AGE: Duration = Duration::from_secs(20);
+/// Time without a call for which a flow's failures are remembered.
+pub const FAILURE_RETENTION: Duration = Duration::from_mins(15);
 /// Share of failed calls from which a flow is failing instead of degraded.
 const FAILING_PERCENT: u64 = 10;
 
@@ -37,7 +39,7 @@ pub enum Direction {
 }
 
 /// A service at one end of a flow.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FlowEnd {
     /// For a service at a peer, the local partition that has the peering.
@@ -88,6 +90,34 @@ pub struct Flow {
     pub slowdown: Option<Slowdown>,
     #[serde(default)]
     pub coverage: Coverage,
+    /// `None` if no call has failed lately, or if an end is unknown. Release 0.5.0 sends none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<Box<FailureHistory>>,
+}
+
+/// A series of failed calls, as of the flow's last call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct FailureHistory {
+    /// All calls from the first failure on.
+    pub counts: Counts,
+    /// Time from the first failure to the flow's last call.
+    pub length: Duration,
+    /// Number of groups of failures, between which calls succeeded.
+    pub episodes: u32,
+    /// Number of failures since the last success.
+    pub consecutive: u64,
+    /// The longest pause between those failures.
+    pub interval: Duration,
+    /// `true` if a call has succeeded since the flow began.
+    pub has_succeeded: bool,
+}
+
+impl FailureHistory {
+    /// Two episodes are not enough, because one restart can cause both.
+    pub const fn recurs(&self) -> bool {
+        self.episodes >= 3
+    }
 }
 
 /// An address whose last dial failed.
@@ -207,6 +237,8 @@ pub enum Reason {
     AuthorizationServer,
     /// A Wasm plugin did not download or load, or has stopped.
     Wasm,
+    /// The caller's certificate belongs to a host that was removed from its cluster.
+    HostRemoved,
     /// Any other failure, including a reason that only a later version knows.
     #[serde(other)]
     Other,
@@ -240,7 +272,7 @@ impl Traffic {
             if let Some(error) = &mut flow.last_error {
                 error.age = error.age.saturating_add(elapsed);
             }
-            flow.last_call_age < WINDOW
+            !flow.is_expired()
         });
         self
     }
@@ -407,14 +439,32 @@ impl Flow {
             failed_dials: Vec::new(),
             slowdown: None,
             coverage: Coverage::FULL,
+            history: None,
         }
+    }
+
+    /// Returns the history if several calls have failed, and no success has followed.
+    pub fn unresolved(&self) -> Option<&FailureHistory> {
+        self.history.as_deref().filter(|it| it.consecutive > 1 && self.latest.failed() > 0)
+    }
+
+    /// Returns `true` if the last call is too old to be reported.
+    pub fn is_expired(&self) -> bool {
+        self.last_call_age >= if self.unresolved().is_some() { FAILURE_RETENTION } else { WINDOW }
+    }
+
+    /// Returns `true` if the latest calls predict the next one. The failures of a periodic caller
+    /// do so until it has missed two calls.
+    pub fn is_current(&self) -> bool {
+        let interval = self.unresolved().map_or(Duration::ZERO, |it| it.interval);
+        self.last_call_age <= CURRENT_AGE.max(interval.saturating_mul(2))
     }
 
     pub fn state(&self) -> FlowState {
         let Counts { calls, .. } = self.latest;
         let is_many = |failed: u64| failed.saturating_mul(100 / FAILING_PERCENT) >= calls;
         let failed = self.latest.failed();
-        if calls == 0 || self.last_call_age >= WINDOW {
+        if calls == 0 || self.is_expired() {
             FlowState::Idle
         } else if failed == 0 && self.failed_dials.is_empty() && self.slowdown.is_none() {
             FlowState::Succeeding
@@ -422,7 +472,7 @@ impl Flow {
             FlowState::Degraded
         } else if !is_many(failed - self.latest.failed_for(Reason::Application)) {
             FlowState::ApplicationErrors
-        } else if self.last_call_age > CURRENT_AGE {
+        } else if !self.is_current() {
             FlowState::FailedEarlier
         } else {
             FlowState::Failing

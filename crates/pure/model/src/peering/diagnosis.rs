@@ -79,7 +79,7 @@ impl fmt::Display for Verdict {
 }
 
 /// A remediation step: a command to run or a line of configuration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Step {
     /// Goal of the step. Empty if this step continues the previous step.
@@ -91,6 +91,34 @@ pub struct Step {
     pub command: String,
     /// Optional explanation of the command.
     pub remark: String,
+    /// The peer in which to run the command, or empty for this cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub peer: String,
+    /// The node on which to run it, or empty if any will do.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub host: String,
+    /// `None` from release 0.5.0, which gives the peer and the host only as text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential: Option<Credential>,
+}
+
+/// The host and the token that a command needs, on hosts from `cluster init` and `join`. Later
+/// variants demand more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Credential {
+    /// On any host, with its saved token or without one.
+    AnyHost,
+    /// Only on the affected host, with a token that is saved there.
+    Host,
+    /// With an operator's token, which `cluster login` saves on a server.
+    Operator,
+    /// Only on the affected host, with an operator's token.
+    OperatorOnHost,
+    /// There is no command, or it is from another release.
+    #[default]
+    #[serde(other)]
+    Unknown,
 }
 
 /// Instance counts of one service.

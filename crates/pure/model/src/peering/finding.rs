@@ -137,6 +137,9 @@ pub enum Finding {
         reason: String,
         advice: Vec<String>,
         is_broken: bool,
+        /// The code of the root cause, if the token may read it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<Str>,
     },
     /// The peer may reject the requests of local upstreams, such as those without a JWT.
     CallsRestricted { services: Vec<Str>, reason: String },

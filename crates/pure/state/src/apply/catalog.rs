@@ -8,6 +8,7 @@ use model::{
 };
 
 use super::{
+    changes,
     checks::{self, is_critical, unknown_service_error},
     coordinates, derived_indexes, node_ids, reserved_names, session, tenancy,
     transaction::{RowChange, Transaction},
@@ -175,6 +176,7 @@ pub(super) fn put_service(
     let key = service_key(scope, node, &service.namespace, &service.id);
     let written = tx.put_catalog_row(|store| &mut store.services, &key, service);
     let Some(RowChange { before, after: service }) = written else { return };
+    changes::note_instance(tx, scope, node, before.as_deref(), Some(&*service));
     let keys = index_keys(scope, node, &service);
     let renamed = before.clone().filter(|before| before.service != service.service);
     let superseded = before.clone().filter(|before| {
@@ -296,6 +298,7 @@ pub(super) fn remove_service_rows(
     key: &Key,
 ) -> Option<Arc<NodeService>> {
     let service = tx.remove_catalog_row(|store| &mut store.services, key)?;
+    changes::note_instance(tx, scope, node, Some(&*service), None);
     remove_service_indexes(tx, &index_keys(scope, node, &service), None);
     derived_indexes::index_service_name(tx, scope, &service);
     Some(service)

@@ -6,10 +6,12 @@
 
 use std::sync::Arc;
 
-use model::{CheckStatus, HealthCheck, Scope, catalog::SERF_HEALTH, tenancy::default_name};
+use model::{
+    CheckStatus, HealthCheck, Scope, catalog::SERF_HEALTH, change::Action, tenancy::default_name,
+};
 
 use super::{
-    derived_indexes,
+    changes, derived_indexes,
     transaction::{RowChange, Transaction},
 };
 use crate::{
@@ -41,6 +43,9 @@ pub(super) fn write(
     }
     let written = tx.put_catalog_row(|store| &mut store.checks, &key, check);
     let Some(RowChange { before, after: check }) = written else { return Ok(None) };
+    if before.is_none() {
+        changes::note_check(tx, scope, &check, Action::Enabled);
+    }
     let instance = instance_check_key(scope, node, &check);
     if let Some(before) = &before {
         let old = instance_check_key(scope, node, before);
@@ -62,6 +67,7 @@ pub(super) fn delete(
     key: &Key,
 ) -> Option<Arc<HealthCheck>> {
     let check = tx.remove_catalog_row(|store| &mut store.checks, key)?;
+    changes::note_check(tx, scope, &check, Action::Disabled);
     let instance = instance_check_key(scope, node, &check);
     tx.remove(|store| &mut store.checks_by_instance, &instance);
     derived_indexes::index_check_status(tx, scope, node, Some(&check), None);

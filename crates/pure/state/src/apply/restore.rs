@@ -103,6 +103,8 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
         migration: tx.store.migration.clone(),
         // The agents use the running keys, and a removed host may have the archive's.
         gossip_keyring: tx.store.gossip_keyring.clone(),
+        // The running record also has the changes that this restore undoes.
+        changes: tx.store.changes.clone(),
         ..restored
     };
     discard_parts(tx);

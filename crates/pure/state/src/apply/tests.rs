@@ -3,6 +3,7 @@
 mod acl;
 mod autopilot;
 mod awaited_nodes;
+mod change_record;
 mod churn;
 mod config_growth;
 mod feed;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use model::{Indexed, Timestamp};
+use model::{Indexed, Timestamp, change::Change};
 
 use crate::{Key, Store, Touched, import_usage::Charged, table::Table};
 
@@ -17,13 +17,15 @@ pub(super) struct Transaction<'s> {
     pub(super) touched: Vec<Touched>,
     /// The rows written by [`Self::put_added`], which are not in `touched`.
     pub(super) added: Vec<Touched>,
+    /// The catalog's entries for the record of changes.
+    pub(super) noted: Vec<Change>,
     /// The leader's wall clock in milliseconds, if it differs from the log time.
     pub(super) wall_clock: Option<u64>,
 }
 
 impl<'s> Transaction<'s> {
     pub(super) const fn new(store: &'s mut Store) -> Self {
-        Self { store, touched: Vec::new(), added: Vec::new(), wall_clock: None }
+        Self { store, touched: Vec::new(), added: Vec::new(), noted: Vec::new(), wall_clock: None }
     }
 
     /// Returns the index of the command being applied.

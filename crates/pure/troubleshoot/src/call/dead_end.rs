@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use model::ConfigEntry;
 use serde_json::{Value, json};
-use syntax::shell::quoted;
 
 use super::target::Target;
-use crate::{pairs::settings::text, report::Finding};
+use crate::{call::settings::text, commands::Command, report::Finding};
 
 /// Maximum size of an entry in a command, in bytes of JSON.
 const MAX_ENTRY_BYTES: usize = 2_048;
@@ -22,13 +21,6 @@ pub(super) struct DeadEnd<'d> {
     pub(super) target: &'d Target,
     /// The filter of an empty subset. Empty if the whole service is missing.
     pub(super) filter: &'d str,
-}
-
-/// Returns a command that writes `entry` unless its stored version differs from `index`.
-pub(super) fn write_command(owner: &Target, entry: &Value, index: u64) -> String {
-    let entry = quoted(&entry.to_string());
-    let flags = owner.tenancy_flags();
-    format!("printf %s {entry} | consul config write{flags} -cas -modify-index={index} -")
 }
 
 impl DeadEnd<'_> {
@@ -51,8 +43,10 @@ impl DeadEnd<'_> {
         if json.len() > MAX_ENTRY_BYTES || json.contains("Header") {
             return finding;
         }
-        let command = write_command(self.destination, &entry, index);
-        finding.detail(format!("The command {effect}.")).command(command)
+        let scope = self.destination.command_scope();
+        finding
+            .fix(format!("Correct its {}: the command {effect}.", text(&entry, "Kind")))
+            .command(Command::WriteConfig { scope, json: &json, index })
     }
 
     /// Returns the entry without the target and a description of the change, or `None` if the entry

@@ -20,6 +20,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a handshake from a site to its hub, which may wait for a forward proxy. It is shorter
 /// than that of the gateway, whose reset would hide that the handshake has stalled.
 pub const SITE_TIMEOUT: Duration = Duration::from_millis(8_500);
+const RESTART_FROZEN: &str = "It is frozen or out of file descriptors, so restart it.";
 
 /// Reduces `addresses` to those that a trace dials.
 pub fn select(addresses: &mut Vec<HostPort>) {
@@ -103,21 +104,21 @@ impl Dials<'_> {
         let (place, advice, actor) = if let Some(address) = frozen {
             (
                 format!("the peer's proxy at {address} does not respond"),
-                "It is frozen or out of file descriptors. See its log, and restart it.",
+                RESTART_FROZEN,
                 &*target.peer,
             )
         } else if all(Outcome::is_success) {
             (
                 format!("it fails between the local mesh gateway and {addresses}"),
-                "Both respond, and a direct handshake succeeds. Check the firewall and the MTU \
-                 between their nodes, and the local gateway's log.",
+                "Both respond, and a direct handshake succeeds, so check the firewall and the \
+                 MTU between their nodes, and the local gateway's log.",
                 "",
             )
         } else if self.outcomes.iter().any(|(_, outcome)| outcome.lacks_handshake()) {
             (
                 format!("it fails behind the peer's gateway at {addresses}"),
-                "Both gateways respond. Restart the destination's proxy if it is frozen. Otherwise \
-                 see its log, and check the MTU of the path.",
+                "Both gateways respond, so restart the destination's proxy if it is frozen, or \
+                 else check the MTU of the path.",
                 &*target.peer,
             )
         } else {
@@ -128,7 +129,7 @@ impl Dials<'_> {
             )
         };
         let summary = format!("no handshake with {target} completes: {place}");
-        Verdict::symptom(Finding::new(Code::ReachNoHandshake, summary).detail(advice).actor(actor))
+        Verdict::symptom(Finding::new(Code::ReachNoHandshake, summary).fix(advice).in_peer(actor))
     }
 
     pub fn verdicts(&self) -> Vec<Verdict> {
@@ -206,66 +207,66 @@ impl Dials<'_> {
         let peer = &*target.peer;
         let owner = if self.is_local_gateway { "" } else { peer };
         let at = format!("{subject} at {address}");
-        let unreachable = |code: Code, reason: &str| {
+        let unreachable = |code: Code, reason: &str, seen: &str, advice: &str| {
             if self.is_misexported(address) {
-                self.loopback(address).detail(format!("From node {from}: {reason}."))
+                self.loopback(address).evidence(format!("From node {from}: {reason}."))
             } else {
                 Finding::new(code, format!("node {from} cannot connect to {at}: {reason}"))
-                    .actor(owner)
+                    .evidence(seen)
+                    .fix(advice)
+                    .in_peer(owner)
             }
         };
         let finding = match outcome {
-            Outcome::Unreachable(reason) => unreachable(Code::ReachFailed, reason).detail(
-                "The catalog lists the address as healthy. Check that the program runs, and that \
-                 it listens on the address that it is registered with.",
+            Outcome::Unreachable(reason) => unreachable(
+                Code::ReachFailed,
+                reason,
+                "The catalog lists the address as healthy.",
+                "Start it, or check that it listens on the address that it is registered with.",
             ),
-            Outcome::TimedOut => {
-                unreachable(Code::ReachTimeout, &format!("no response within {TIMEOUT:?}")).detail(
-                    format!(
-                        "A firewall or a missing route drops the packets. Allow TCP to {address}."
-                    ),
-                )
-            }
+            Outcome::TimedOut => unreachable(
+                Code::ReachTimeout,
+                &format!("no response within {TIMEOUT:?}"),
+                "A firewall or a missing route drops the packets.",
+                &format!("Allow TCP to {address} from node {from}."),
+            ),
             Outcome::Untrusted(reason) if self.is_imported_loopback(address) => {
-                self.loopback(address).detail(format!("Another proxy answers there: {reason}."))
+                self.loopback(address).evidence(format!("Another proxy answers there: {reason}."))
             }
             Outcome::Untrusted(reason) => return Verdict::symptom(self.untrusted(address, reason)),
             Outcome::InvalidHandshake(reason) => Finding::new(
                 Code::CertificateNotTls,
                 format!("{at} does not speak the mesh's TLS to node {from}: {reason}"),
             )
-            .with_remedy()
-            .actor(owner),
+            .in_peer(owner),
             Outcome::NoHandshake | Outcome::Stalled => {
                 let advice = if *outcome == Outcome::NoHandshake {
-                    "The process on that port is frozen, or out of file descriptors if its log \
-                     says so. Restart it, in the latter case with a higher limit (LimitNOFILE)."
+                    "The process on that port is frozen or out of file descriptors, so restart it, \
+                     with a higher limit (LimitNOFILE) if its log names that cause."
                 } else if target.is_local() && !self.is_local_gateway {
-                    "It reacts to small packets, so the path drops large ones. Lower the MTU, or \
-                     allow ICMP between the nodes."
+                    "The path drops large packets, so lower the MTU, or allow ICMP on it."
                 } else {
-                    "It reacts to small packets. If its next hop is reachable, lower the MTU."
+                    "It reacts to small packets, so allow TCP to its next hop, or lower the MTU."
                 };
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
-                let mut finding = Finding::new(Code::ReachNoHandshake, summary).actor(owner);
-                let hint = "A gateway does this if it cannot reach the next hop: allow TCP to it.";
-                finding.details.extend((!target.is_local()).then(|| hint.to_owned()));
-                return Verdict::symptom(finding.detail(advice));
+                let mut finding = Finding::new(Code::ReachNoHandshake, summary).in_peer(owner);
+                let hint = "A gateway does this if it cannot reach the next hop.";
+                finding.evidence.extend((!target.is_local()).then(|| hint.to_owned()));
+                return Verdict::symptom(finding.fix(advice));
             }
             // The agent dials only with a certificate that is valid by its own clock.
             Outcome::Alert(alert) if DateError::of(alert).is_some() => {
                 let summary = format!("the clocks of {target} and of node {from} disagree");
                 let finding = Finding::new(Code::ClockSkew, summary).with_status(Status::Broken);
                 let evidence = format!("At {address}, it rejects a current certificate: {alert}.");
-                finding.detail(evidence).with_remedy().actor(peer)
+                finding.evidence(evidence).in_peer(peer)
             }
             Outcome::Alert(alert) => {
                 let summary = format!("{target} rejects the caller's TLS handshake: {alert}");
                 let finding = Finding::new(Code::CertificateRejected, summary)
-                    .detail(format!("Node {from} dialed {address}."))
-                    .detail("The destination may lack this cluster's CA roots, or a TLS version.");
-                return Verdict::Symptom { finding: finding.actor(peer), may_be_denial: true };
+                    .evidence(format!("Node {from} dialed {address}."));
+                return Verdict::Symptom { finding: finding.in_peer(peer), may_be_denial: true };
             }
             Outcome::NotRelayed(result) => return Verdict::symptom(self.not_relayed(result)),
             Outcome::Closed | Outcome::Connected | Outcome::Verified | Outcome::Relayed => {
@@ -286,7 +287,7 @@ impl Dials<'_> {
     fn not_relayed(&self, result: &str) -> Finding {
         let summary =
             format!("`OPTIONS /` through the mesh gateway of {} got {result}", self.target);
-        Finding::new(Code::GatewayNotRelayed, summary).with_remedy().actor(&*self.target.peer)
+        Finding::new(Code::GatewayNotRelayed, summary).in_peer(&*self.target.peer)
     }
 
     fn untrusted(&self, address: &HostPort, reason: &str) -> Finding {
@@ -297,24 +298,23 @@ impl Dials<'_> {
             "the certificate of {target} {way} {address} is rejected by node {from}: {reason}"
         );
         Finding::new(Code::CertificateUntrusted, summary)
-            .detail(clock::advice(reason).unwrap_or(
+            .fix(clock::advice(reason).unwrap_or(
                 "Check that each of its sidecars in the catalog has the address and port of this \
-                 service's own sidecar. A gateway passes the connection on to any of them.",
+                 service's own sidecar, because a gateway may choose any of them.",
             ))
-            .actor(&*target.peer)
+            .in_peer(&*target.peer)
     }
 
     fn closed(&self, address: &HostPort) -> Finding {
         let summary = format!("{} closes the connection after the handshake", self.target);
         Finding::new(Code::DestinationClosed, summary)
-            .detail(format!("Node {} dialed {address}.", self.vantage.node))
-            .with_remedy()
-            .actor(&*self.target.peer)
+            .evidence(format!("Node {} dialed {address}.", self.vantage.node))
+            .in_peer(&*self.target.peer)
     }
 
     fn loopback(&self, address: &HostPort) -> Finding {
         let summary = format!("{} is exported with the loopback address {address}", self.target);
-        Finding::new(Code::ImportLoopback, summary).with_remedy().actor(&*self.target.peer)
+        Finding::new(Code::ImportLoopback, summary).in_peer(&*self.target.peer)
     }
 
     fn is_imported_loopback(&self, address: &HostPort) -> bool {
@@ -338,15 +338,14 @@ impl Dials<'_> {
 pub fn stalled_between_gateways(target: &Target, summary: &TunnelSummary) -> Verdict {
     let gateways = tunnels::describe(summary);
     if let Some(cause) = tunnels::cause(&target.peer, summary) {
-        return Verdict::Final(cause.details(gateways));
+        return Verdict::Final(cause.evidence_lines(gateways));
     }
     let text = format!("no handshake with {target} completes behind the local mesh gateway");
-    Verdict::symptom(Finding::new(Code::ReachNoHandshake, text).with_remedy().details(gateways))
+    Verdict::symptom(Finding::new(Code::ReachNoHandshake, text).evidence_lines(gateways))
 }
 
 pub fn frozen_gateway(address: &HostPort) -> Verdict {
     let summary =
         format!("the local mesh gateway at {address} accepts connections, but does not respond");
-    let advice = "It is frozen or out of file descriptors. See its log, and restart it.";
-    Verdict::Final(Finding::new(Code::ReachNoHandshake, summary).detail(advice))
+    Verdict::Final(Finding::new(Code::ReachNoHandshake, summary).fix(RESTART_FROZEN))
 }

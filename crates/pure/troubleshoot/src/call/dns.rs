@@ -9,7 +9,7 @@ use super::{
     trail::Verdict,
 };
 use crate::{
-    commands::{DNS_TOKEN_FLAGS, agent_token_command, tenancy_flag},
+    commands::{Command, Scope},
     health::is_critical,
     report::{Code, Finding, Status},
 };
@@ -48,17 +48,26 @@ pub fn token(
     let finding = Finding::new(Code::DnsToken, summary).with_status(status);
     // A token that exists may be restricted on purpose, so no command replaces it.
     if access == DnsAccess::Denied {
-        return finding.detail(format!(
+        return finding.fix(format!(
             "Give the token in acl.tokens.dns service:read on {}, and node:read on its nodes.",
             target.service.name
         ));
     }
-    let flags = DNS_TOKEN_FLAGS.to_owned() + &tenancy_flag("partition=", partition);
+
     finding
-        .detail("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
-        .detail("Run the command on that node. It lets DNS clients look up every service and node.")
-        .detail("Set acl.tokens.dns or acl.enable_token_persistence to keep it across restarts.")
-        .command(agent_token_command("dns", &flags))
+        .evidence("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
+        .fix(
+            "Let DNS clients look up every service and node with the command, whose token survives \
+             a restart only with acl.enable_token_persistence.",
+        )
+        .on_host(node)
+        .command(Command::SetDnsToken(Scope::partition(partition)))
+}
+
+/// Returns `true` if the real `answer` disproves the finding about the DNS token. The servers
+/// authorize a lookup, whereas that finding rests on the agent's cached copy of the token.
+pub fn is_disproved(token: &Finding, answer: &Finding) -> bool {
+    token.code == Code::DnsToken && matches!(answer.code, Code::Dns | Code::DnsAlias)
 }
 
 /// Returns the addresses that DNS answers with, for the instances that have a port.
@@ -87,17 +96,20 @@ pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearb
     }
     if total > 0 {
         let summary = format!("{target} has no healthy instance");
-        let finding = Finding::new(Code::InstancesUnhealthy, summary).actor(&*target.peer);
+        let finding = Finding::new(Code::InstancesUnhealthy, summary).in_peer(&*target.peer);
         return Verdict::Final(with_failing_checks(finding, instances));
     }
     if !target.is_local() {
         let finding = Finding::new(Code::ImportMissing, format!("{target} is not imported"))
-            .detail("The peer must register the service, and export it to this cluster.");
-        return Verdict::symptom(finding.actor(&*target.peer));
+            .fix("The peer must register the service, and export it to this cluster.");
+        return Verdict::symptom(finding.in_peer(&*target.peer));
     }
     let name = &target.service.name;
-    let hints = nearby.exporters.iter().map(|peer| {
-        format!("It is imported from {peer}: look up {name}.service.{peer}.peer in the DNS domain.")
-    });
-    Verdict::Final(nearby.unregistered(Code::DestinationMissing, target).details(hints))
+    let finding = nearby.unregistered(Code::DestinationMissing, target);
+    Verdict::Final(match nearby.exporters.first() {
+        Some(peer) => finding
+            .evidence(format!("It is imported from {}.", nearby.exporters.join(", ")))
+            .fix(format!("Look up {name}.service.{peer}.peer in the DNS domain.")),
+        None => finding,
+    })
 }

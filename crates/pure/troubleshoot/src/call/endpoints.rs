@@ -7,7 +7,6 @@ use model::{
     CheckServiceNode, CheckStatus, ConfigEntry, HealthCheck,
     catalog::{NODE_MAINTENANCE, Proximity, SERVICE_MAINTENANCE_PREFIX},
 };
-use syntax::shell::quoted;
 
 use super::{
     dead_end::DeadEnd,
@@ -19,9 +18,9 @@ use super::{
 };
 use crate::{
     cluster::one_line,
-    commands::{END_MAINTENANCE, end_service_maintenance},
+    commands::Command,
     health::summarize_check,
-    report::{Code, Finding},
+    report::{Code, Finding, Status},
 };
 
 /// Maximum number of failing checks that a finding lists.
@@ -101,22 +100,20 @@ pub fn hidden_from_proxy(source: &Target, member: &Member) -> Finding {
     let description = &member.cluster.description;
     let summary = format!("the token of the sidecar of {source} may not read {description}");
     let needs = "It needs service:read on the service and its sidecar, and node:read on the nodes.";
-    let finding = Finding::new(Code::TokenUpstreamHidden, summary).detail(needs);
+    let finding = Finding::new(Code::TokenUpstreamHidden, summary).evidence(needs);
     let own = &source.service.tenancy.partition;
     let local = member.target.as_ref().filter(|target| target.peer.is_local());
     let Some(target) = local.filter(|target| target.service.tenancy.partition != *own) else {
         return with_new_token(finding, source);
     };
     // No token of the caller's partition can have a rule for another one.
-    let command = format!(
-        "consul services export -partition={} -namespace={} -name={} -consumer-partitions={}",
-        quoted(&target.service.tenancy.partition),
-        quoted(&target.service.tenancy.namespace),
-        quoted(&target.service.name),
-        quoted(own)
-    );
-    Finding { commands: vec![command], ..finding }
-        .detail("An export to the caller's partition grants that. The sidecar needs no restart.")
+    finding.fix("Export it to the caller's partition; the sidecar needs no restart.").command(
+        Command::ExportToPartition {
+            scope: target.command_scope(),
+            service: &target.service.name,
+            consumer: own,
+        },
+    )
 }
 
 /// Evaluates a cluster that has no healthy endpoint.
@@ -135,44 +132,43 @@ pub fn unusable(
             &format!("the health of {description}"),
             "service:read on the service and its sidecar, and node:read on their nodes",
         )
-        .detail("ACLs hide instances from the token of this command."),
+        .evidence("ACLs hide instances from the token of this command."),
         UpstreamError::NoInstance => return without_instance(destination, member, facts),
         UpstreamError::EmptyQueryResult => {
-            let advice = "Compare the query's tags, metadata and OnlyPassing with the instances.";
-            return Verdict::symptom(plain(Code::UpstreamEmptyQuery).detail(advice));
+            return Verdict::symptom(plain(Code::UpstreamEmptyQuery));
         }
         UpstreamError::Unhealthy => {
             let summary = format!("{description} has no healthy instance");
-            let mut finding = Finding::new(Code::EndpointsUnhealthy, summary).actor(peer);
+            let mut finding = Finding::new(Code::EndpointsUnhealthy, summary).in_peer(peer);
             if is_only_passing(member) {
-                finding = finding.detail("The subset sets OnlyPassing, so a warning counts too.");
-                finding.details.extend(failing_checks(&facts.instances, CheckStatus::Warning));
+                finding = finding.evidence("The subset sets OnlyPassing, so a warning counts too.");
+                finding.evidence.extend(failing_checks(&facts.instances, CheckStatus::Warning));
             }
-            return Verdict::symptom(finding.with_remedy());
+            return Verdict::symptom(finding);
         }
         UpstreamError::NoLocalGateway => without_gateway(description, facts),
         UpstreamError::InvalidChain => {
-            plain(Code::RouteInvalid).details(facts.chain_error.clone()).with_remedy()
+            plain(Code::RouteInvalid).evidence_lines(facts.chain_error.clone())
         }
         UpstreamError::InvalidFilter => plain(Code::RouteInvalidFilter),
         UpstreamError::OtherDatacenter => plain(Code::RouteOtherDatacenter),
         UpstreamError::NotLocal => plain(Code::RouteNotLocal),
         UpstreamError::UnknownQuery => plain(Code::UpstreamUnknownQuery),
         UpstreamError::UnknownPeer => plain(Code::PeeringMissing),
-        UpstreamError::MissingTrustBundle => plain(Code::CertificateNoRoots).actor(peer),
-        UpstreamError::TrustDomainConflict => plain(Code::CertificateTrustDomain).actor(peer),
+        UpstreamError::MissingTrustBundle => plain(Code::CertificateNoRoots).in_peer(peer),
+        UpstreamError::TrustDomainConflict => plain(Code::CertificateTrustDomain).in_peer(peer),
     })
 }
 
 fn without_gateway(description: &str, facts: &Circumstances) -> Finding {
     let summary = format!("no local mesh gateway is healthy to reach {description}");
-    let finding = Finding::new(Code::LocalGatewayUnhealthy, summary);
-    if let Some(fault) = facts.gateway_faults.first() {
-        let details = [&fault.summary].into_iter().chain(&fault.details).cloned().collect();
-        return Finding { details, commands: fault.commands.clone(), ..finding };
-    }
-    let finding = with_failing_checks(finding, &facts.gateways);
-    if finding.commands.is_empty() { finding.with_remedy() } else { finding }
+    let code = Code::LocalGatewayUnhealthy;
+    let Some(fault) = facts.gateway_faults.first() else {
+        return with_failing_checks(Finding::new(code, summary), &facts.gateways);
+    };
+    let mut finding = fault.clone().restated(code, summary).with_status(Status::Broken);
+    finding.evidence.insert(0, fault.summary.clone());
+    finding
 }
 
 fn without_instance(destination: &Target, member: &Member, facts: &Circumstances) -> Verdict {
@@ -181,19 +177,15 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
     let target = member.target.as_ref().unwrap_or(destination);
     if !target.is_local() {
         let summary = format!("no sidecar of {description} is imported");
-        let finding = Finding::new(Code::ImportMissing, summary)
-            .detail("The peer must export the service to this cluster, and run a sidecar for it.")
-            .detail("A peer that runs Consul also needs a mesh gateway.");
-        return Verdict::symptom(finding.actor(&*target.peer));
+        return Verdict::symptom(Finding::new(Code::ImportMissing, summary).in_peer(&*target.peer));
     }
     if let Discovery::Query(EndpointsQuery::Connect { filter, .. }) = &member.cluster.discovery
         && facts.has_other_subsets
     {
         let finding = Finding::new(Code::RouteEmptySubset, format!("{description} is empty"));
-        let finding = finding.detail(format!(
-            "No sidecar of {target} matches the filter `{filter}`. Correct its service-resolver, \
-             or the tags and metadata of its sidecars."
-        ));
+        let finding = finding
+            .evidence(format!("No sidecar of {target} matches the filter `{filter}`."))
+            .fix("Correct its service-resolver, or the tags and metadata of its sidecars.");
         let dead_end = DeadEnd { destination, target, filter };
         return Verdict::Final(dead_end.with_command(finding, &facts.entries));
     }
@@ -203,8 +195,8 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
     }
     Verdict::Final(match &nearby.exporters[..] {
         _ if !target.is_same(destination) => {
-            let finding = nearby.unregistered(Code::RouteMissingTarget, target).detail(
-                "Otherwise correct the service-resolver, -splitter or -router that names it.",
+            let finding = nearby.unregistered(Code::RouteMissingTarget, target).fix(
+                "Register it, or correct the service-resolver, -splitter or -router that names it.",
             );
             DeadEnd { destination, target, filter: "" }.with_command(finding, &facts.entries)
         }
@@ -214,7 +206,7 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
             let summary =
                 format!("{target} is imported from {}: set destination_peer", peers.join(", "));
             Finding::new(Code::UpstreamPeerOmitted, summary)
-                .detail("The upstream names a local service. Add one of these peers to it.")
+                .evidence("The upstream names a local service.")
         }
     })
 }
@@ -222,27 +214,29 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
 /// Adds the checks that keep `instances` from getting calls, and the command that ends the first
 /// maintenance among the local ones.
 pub(super) fn with_failing_checks(mut finding: Finding, instances: &[CheckServiceNode]) -> Finding {
-    finding.details.extend(failing_checks(instances, CheckStatus::Critical));
+    finding.evidence.extend(failing_checks(instances, CheckStatus::Critical));
     let mut checks = instances.iter().flat_map(|it| it.checks.iter());
     if checks.any(|it| &*it.kind == "ttl" && it.status.or_critical() == CheckStatus::Critical) {
-        finding = finding.detail("Restart or repair the program that must update the TTL check.");
+        finding = finding.fix("Restart or repair the program that must update the TTL check.");
     }
     let mut local = instances.iter().filter(|instance| instance.service.peer_name.is_empty());
     match local.find_map(|it| Some((&it.node.node, maintenance_command(it)?))) {
         Some((node, command)) => finding
-            .detail(format!("When the work is done, end it through the agent of node {node}."))
+            .fix("When the work is done, end the maintenance.")
+            .on_host(node.as_str())
             .command(command),
         None => finding,
     }
 }
 
-fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
+fn maintenance_command(instance: &CheckServiceNode) -> Option<Command<'_>> {
     let has_check = |prefix: &str| instance.checks.iter().any(|it| it.check_id.starts_with(prefix));
     if has_check(NODE_MAINTENANCE) {
-        return Some(END_MAINTENANCE.to_owned());
+        return Some(Command::EndNodeMaintenance);
     }
-    has_check(SERVICE_MAINTENANCE_PREFIX)
-        .then(|| end_service_maintenance(&instance.service.namespace, &instance.service.id))
+    let service = &instance.service;
+    let command = Command::EndServiceMaintenance { namespace: &service.namespace, id: &service.id };
+    has_check(SERVICE_MAINTENANCE_PREFIX).then_some(command)
 }
 
 /// Describes the checks whose status is `failing` or worse.

@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use model::mesh::traffic::{Flow, FlowState, Reason};
 
-use super::request::Exchange;
+use super::{
+    request::Exchange,
+    settings::{Settings, TLS_KEYS},
+    symptom::{at_local_gateway, explain},
+};
 use crate::{
     destination::{Facts, Subject},
-    pairs::{
-        at_local_gateway, explain,
-        settings::{Settings, TLS_KEYS},
-    },
-    report::{Code, Finding, Group, Status},
+    report::{Code, Finding, Group, Remedy, Status},
     traffic::{Assessment, Cause, Context, Hop, assess, assess_with, is_prediction, is_wait},
 };
 
 /// Age beyond which a call no longer shows the present state of a hop that the trace has tested.
 const REPAIR_AGE: Duration = Duration::from_secs(5);
+const REPEAT: &str = "Make a call, and check again.";
 
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -46,6 +47,8 @@ pub struct Evidence {
     /// The request that the trace has sent.
     pub exchange: Option<Exchange>,
     pub settings: Settings,
+    /// The time to which the ages in the flows are relative.
+    pub now: model::Timestamp,
 }
 
 /// Returns `true` if a mesh gateway could not forward the calls of `flow`. A gateway's other
@@ -68,7 +71,7 @@ impl Evidence {
         let local = self.local_gateways.iter().map(|flow| (Hop::Gateway, flow));
         let flows = self.outbound.iter().map(|it| (Hop::Source, &it.0)).chain(local).chain(later);
         let context =
-            Context { should_succeed: self.should_succeed, is_forbidden: false, is_traced: true };
+            Context { should_succeed: self.should_succeed, is_traced: true, ..Context::default() };
         let seen = assess_with(flows, &context);
         // Ignore connections that the source's proxies did not report, because they are probably
         // the probes of traces and not real calls.
@@ -142,9 +145,8 @@ impl Evidence {
         });
         let mut added = Vec::from_iter(self.unreported.first().map(|proxy| {
             let summary = format!("{proxy} does not report its calls");
-            let advice =
-                self.report_gap.clone().unwrap_or_else(|| Code::TrafficUnreported.advice());
-            Finding::new(Code::TrafficUnreported, summary).detail(advice)
+            Finding::new(Code::TrafficUnreported, summary)
+                .fix(self.report_gap.clone().unwrap_or_default())
         }));
         let (unrouted, routed): (Vec<_>, Vec<_>) =
             self.at_gateway.iter().partition(|flow| flow.key.destination.is_none());
@@ -157,7 +159,7 @@ impl Evidence {
             // other calls succeed.
             Some(sent) if sent.is_broken() && seen.cause.is_some() && seen.is_now() => {
                 verdict.set_status(Status::Broken);
-                verdict.details.insert(0, format!("{}.", sent.summary));
+                verdict.evidence.insert(0, format!("{}.", sent.summary));
             }
             sent => added.extend(sent),
         }
@@ -191,10 +193,10 @@ impl Evidence {
             .any(|alert| broken.summary.contains(alert));
         if broken.code.group() == Group::Certificate && is_negotiation {
             if tls.iter().any(|setting| setting.contains("TLS.Outgoing")) {
-                broken.actor.clear();
+                broken.remedy.peer.clear();
             }
-            broken.details = tls;
-            broken.details.push(Code::TrafficTls.advice());
+            broken.evidence = tls;
+            broken.remedy.text = Code::TrafficTls.advice();
         }
         // Successful calls cannot disprove a fault at the source, proxy, upstream or DNS hop,
         // because a call that fails before it reaches the source's proxy is not counted.
@@ -205,49 +207,54 @@ impl Evidence {
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
         if seen.is_succeeding_now() && seen.denial.is_none() && is_observable && !has_failed {
             broken.set_status(Status::Unknown);
-            broken.details.push(
+            broken.evidence.push(
                 "The latest calls succeeded all the same. They may precede the fault, or use open \
                  connections, retries or another route."
                     .to_owned(),
             );
         } else if seen.state == FlowState::Failing {
-            broken.details.extend(seen.count_failures());
+            *broken = seen.with_effect(std::mem::take(broken), self.now);
         }
-        broken.details.extend(self.exchange.iter().map(|sent| format!("{sent}.")));
+        broken.evidence.extend(self.exchange.iter().map(|sent| format!("{sent}.")));
     }
 
     /// Returns the finding that every command has for the calls, revised by what this trace saw.
     fn verdict(&self, seen: &Assessment, earlier: &[Finding]) -> Finding {
         let mut finding = explain(seen, &self.destinations, &self.settings);
         let Some(cause) = seen.cause else {
-            finding.details.extend(seen.blind_spots());
+            finding.evidence.extend(seen.blind_spots());
             let listener =
                 self.listener.iter().filter(|_| !seen.is_now() && self.exchange.is_none());
-            finding.details.extend(listener.map(|address| {
+            finding.evidence.extend(listener.map(|address| {
                 format!(
                     "If the source is calling now, its calls hang or miss the proxy at {address}."
                 )
             }));
             return finding;
         };
+        if finding.status != Status::Ok {
+            finding = seen.with_effect(finding, self.now);
+        }
         let witness = self.outbound.get(cause.flow).map(|(_, proxy)| format!("Seen by {proxy}."));
-        finding.details.splice(..0, witness);
+        finding.evidence.splice(..0, witness);
         let is_old = seen.last_call_age.is_some_and(|age| age > REPAIR_AGE);
         // Allow the trace to disprove failures that are mixed with successes, because they may come
         // from a caller that retried until its destination had started.
         let has_successes = seen.latest.failed() < seen.latest.calls;
-        if (is_old || has_successes) && self.is_disproved(cause, earlier) {
+        if (is_old || has_successes) && !seen.is_intermittent() && self.is_disproved(cause, earlier)
+        {
             let is_unknown = finding.is_broken() && !has_successes;
             finding.set_status(if is_unknown { Status::Unknown } else { Status::Warning });
-            finding.commands.clear();
-            finding.details = vec!["That hop passes the checks of this trace now.".to_owned()];
+            finding.remedy = Remedy::default();
+            finding = finding.fix(REPEAT);
+            finding.evidence = vec!["That hop passes the checks of this trace now.".to_owned()];
         }
         if finding.is_broken() && self.has_recovered() {
             finding.set_status(Status::Unknown);
-            finding = finding.detail("No call has failed since the request. Repeat the trace.");
+            finding = finding.evidence("No call has failed since the request.");
         }
         if is_old {
-            finding = finding.detail("No call was seen since. Make one, or send one with -path.");
+            finding = finding.evidence("No call was seen since.");
         }
         finding
     }
@@ -285,7 +292,8 @@ fn confirm_bind_address(findings: &mut Vec<Finding>) {
     if let Some(position) = findings.iter().position(|it| it.code == Code::SidecarBindAddress)
         && let Some(effect) = findings.pop_if(is_effect)
     {
-        let cause = findings.remove(position).with_status(Status::Broken);
-        findings.push(cause.detail(format!("Effect: {}.", effect.summary)));
+        let mut cause = findings.remove(position).with_status(Status::Broken);
+        cause.absorb("As a result", &effect);
+        findings.push(cause);
     }
 }

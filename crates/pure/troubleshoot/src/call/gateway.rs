@@ -97,7 +97,7 @@ impl GatewayFacts<'_> {
         if !tokens.is_empty() {
             let summary = format!("gateway {source} requires a JWT for calls to {destination}");
             let finding = with_lines(Finding::new(Code::GatewayJwt, summary), tokens);
-            conditions.push(finding.detail(
+            conditions.push(finding.evidence(
                 "A request without a valid one gets status 403. Tokens and keys are not checked.",
             ));
         }
@@ -128,10 +128,10 @@ impl GatewayFacts<'_> {
             "An http-route or tcp-route must name the gateway as a parent, and the service as a \
              backend."
         } else {
-            "A route names only local backends. Give the backend a service-resolver that redirects \
-             to the peer."
+            "Give the route's backend a service-resolver that redirects to the peer, because a \
+             route names only local backends."
         };
-        with_lines(Finding::new(Code::GatewayNoRoute, summary), causes.collect()).detail(advice)
+        with_lines(Finding::new(Code::GatewayNoRoute, summary), causes.collect()).fix(advice)
     }
 
     /// Adds the branches of those `clusters` that lead to the destination. Returns `true` if any
@@ -197,5 +197,5 @@ fn path(Route { matching, .. }: &Route) -> &str {
 fn with_lines(finding: Finding, mut details: Vec<String>) -> Finding {
     details.dedup();
     let more = details.split_off(details.len().min(MAX_LISTED)).len();
-    finding.details(details).details((more > 0).then(|| format!("and {more} more")))
+    finding.evidence_lines(details).evidence_lines((more > 0).then(|| format!("and {more} more")))
 }

@@ -8,7 +8,7 @@ use mesh::{
 };
 
 use crate::{
-    address::parse_ip,
+    address::{no_local_port, parse_ip},
     report::{Code, Finding},
 };
 
@@ -67,15 +67,49 @@ pub fn parse_listening(line: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 
+/// Reports that another program has the port of an upstream of a disconnected `proxy`. A proxy that
+/// still runs also listens on its `public_port`.
+pub fn taken(
+    proxy: &str,
+    bound: SocketAddr,
+    public_port: u16,
+    sockets: &[SocketAddr],
+) -> Option<Finding> {
+    let port = bound.port();
+    let is_stopped = public_port != 0 && sockets.iter().all(|it| it.port() != public_port);
+    let mut holders = sockets.iter().filter(|it| it.port() == port).map(SocketAddr::ip);
+    let is_held =
+        holders.any(|ip| ip == bound.ip() || ip.is_unspecified() || bound.ip().is_unspecified());
+    (is_stopped && is_held).then(|| {
+        let summary = format!("another program listens on {bound}, an upstream's port of {proxy}");
+        Finding::new(Code::UpstreamPortTaken, summary).fix(format!(
+            "Stop the program that `sudo ss -ltnp sport = :{port}` shows on that node."
+        ))
+    })
+}
+
+#[test]
+fn port_is_taken_only_if_the_proxy_itself_has_stopped() {
+    let [upstream, wildcard, other, public] =
+        ["127.0.0.1:9100", "0.0.0.0:9100", "10.0.0.1:9100", "0.0.0.0:21000"]
+            .map(|it| it.parse::<SocketAddr>().unwrap());
+    let is_taken = |sockets: &[SocketAddr]| taken("web", upstream, 21000, sockets).is_some();
+    assert!(is_taken(&[upstream]) && is_taken(&[wildcard]));
+    assert!(!is_taken(&[other]) && !is_taken(&[upstream, public]));
+}
+
 pub fn unreachable(address: SocketAddr, reason: &str) -> Finding {
+    if let Some([cause, remedy]) = no_local_port(reason) {
+        let summary = format!("connections to the proxy at {address} fail: {cause}");
+        return Finding::new(Code::UpstreamUnreachable, summary).fix(remedy);
+    }
     let summary = format!("the proxy listens on {address}, but connections to it fail: {reason}");
     Finding::new(Code::UpstreamUnreachable, summary)
-        .detail(format!("Remove the firewall rule on this node that blocks TCP to {address}."))
+        .fix(format!("Remove the firewall rule on this node that blocks TCP to {address}."))
 }
 
 pub fn missing_socket(path: &str) -> Finding {
     Finding::new(Code::UpstreamNoSocket, format!("the upstream's socket {path} does not exist"))
-        .with_remedy()
 }
 
 /// Reports a listener that shares its address with another process through `SO_REUSEPORT`. A proxy
@@ -86,9 +120,9 @@ pub fn shared(bound: SocketAddr, public_port: u16, sockets: &[SocketAddr]) -> Op
     (own > 0 && sockets.iter().filter(|it| **it == bound).count() > own).then(|| {
         let summary =
             format!("another process also listens on {bound}, and gets some of the calls");
-        Finding::new(Code::UpstreamSharedPort, summary).detail(format!(
-            "Find it with `ss -ltnp sport = :{}`. Stop it, or give the upstream another \
-             local_bind_port.",
+        Finding::new(Code::UpstreamSharedPort, summary).fix(format!(
+            "Stop the other process that `sudo ss -ltnp sport = :{}` shows, or give the upstream \
+             another local_bind_port.",
             bound.port()
         ))
     })

@@ -66,14 +66,15 @@ impl Lookup<'_> {
         let (server, code, addresses, aliases) = match answer {
             Answer::Disabled => {
                 let summary = format!("node {node} serves no DNS, so {name} is not resolved");
-                return Finding::new(Code::DnsDisabled, summary).with_remedy();
+                return Finding::new(Code::DnsDisabled, summary).on_host(self.node);
             }
             Answer::InvalidName => return self.misnamed(format!("{name} is not a valid DNS name")),
             Answer::Failed { server, reason } => {
                 let summary = format!("the query for {name} to {server} failed: {reason}");
-                return Finding::new(Code::DnsNoAnswer, summary).detail(format!(
-                    "The agent listens there. Allow UDP to {server} on its node."
-                ));
+                return Finding::new(Code::DnsNoAnswer, summary)
+                    .evidence("The agent listens there.")
+                    .fix(format!("Allow UDP to {server}."))
+                    .on_host(self.node);
             }
             Answer::Received { server, code, addresses, aliases } => {
                 (server, *code, addresses, aliases)
@@ -98,18 +99,18 @@ impl Lookup<'_> {
         } else if aliases.is_empty() {
             self.without_records(code, summary)
         } else {
-            Finding::new(Code::DnsAlias, summary).with_remedy()
+            Finding::new(Code::DnsAlias, summary)
         }
     }
 
     fn misnamed(&self, summary: String) -> Finding {
-        let mut finding = Finding::new(Code::DnsName, summary).actor(&*self.target.peer);
+        let mut finding = Finding::new(Code::DnsName, summary).in_peer(&*self.target.peer);
         if let Some((tag, service)) = self.target.service.name.rsplit_once('.') {
-            finding = finding.detail(format!(
+            finding = finding.evidence(format!(
                 "Because of the dot, DNS looks up service {service} with tag {tag}."
             ));
         }
-        finding.detail(format!(
+        finding.fix(format!(
             "Register the service under a name of at most {MAX_LABEL_BYTES} letters, digits and \
              dashes."
         ))
@@ -117,13 +118,13 @@ impl Lookup<'_> {
 
     fn without_records(&self, code: u8, summary: String) -> Finding {
         if !matches!(code, NO_ERROR | NAME_ERROR) {
-            return Finding::new(Code::DnsFailed, summary).with_remedy();
+            return Finding::new(Code::DnsFailed, summary).on_host(self.node);
         }
         if self.only_passing && self.instances.iter().all(|it| it.status() != CheckStatus::Passing)
         {
             let details = failing_checks(self.instances, CheckStatus::Warning);
-            return Finding::new(Code::DnsOnlyPassing, summary).details(details).with_remedy();
+            return Finding::new(Code::DnsOnlyPassing, summary).evidence_lines(details);
         }
-        Finding::new(Code::DnsEmpty, summary).with_remedy()
+        Finding::new(Code::DnsEmpty, summary)
     }
 }

@@ -5,7 +5,7 @@ use syntax::spelling::closest;
 
 use super::target::Target;
 use crate::{
-    commands::refer_to_peering_doctor,
+    commands::{Command, PeeringVerb, Scope},
     report::{Code, Finding},
 };
 
@@ -25,7 +25,7 @@ pub struct PeeringFacts {
 
 /// The effect of a peering's state on the calls to one service.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Condition {
+enum Condition {
     Active,
     /// The stream is up, but does not deliver every update.
     Degraded,
@@ -38,7 +38,7 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    pub(crate) const fn of(state: PeeringState, has_instances: bool, has_trouble: bool) -> Self {
+    const fn of(state: PeeringState, has_instances: bool, has_trouble: bool) -> Self {
         match state {
             PeeringState::Active if has_trouble => Self::Degraded,
             PeeringState::Active => Self::Active,
@@ -57,11 +57,11 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
         }
         let finding = Finding::new(Code::PeeringMissing, format!("there is no peer named {peer}"));
         return match closest(peer, facts.names.iter().map(|name| &**name)) {
-            Some(name) => finding.detail(format!("Did you mean {name}?")),
+            Some(name) => finding.evidence(format!("Did you mean {name}?")),
             None if facts.names.is_empty() => {
-                finding.detail("Create it with `consul peering generate-token` or `establish`.")
+                finding.fix("Create it with `consul peering generate-token` or `establish`.")
             }
-            None => finding.detail("List the peers with `consul peering list`."),
+            None => finding.fix("List the peers with `consul peering list`."),
         };
     };
     let summary = format!("the peering with {peer} is {state}");
@@ -70,12 +70,18 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
         Condition::Degraded => {
             Finding::new(Code::PeeringDegraded, summary + ", but does not deliver every update")
         }
-        Condition::Ended => Finding::new(Code::PeeringEnded, summary).with_remedy(),
-        Condition::Stale => Finding::new(Code::PeeringStale, summary)
-            .detail(format!("The addresses and health of {target} may be out of date.")),
+        Condition::Ended => Finding::new(Code::PeeringEnded, summary),
+        Condition::Stale => Finding::new(Code::PeeringStale, summary).effect(format!(
+            "The imported addresses and health of {} may be out of date.",
+            target.service.name
+        )),
         Condition::Down => Finding::new(Code::PeeringDown, summary)
-            .detail(format!("No instance of {} was imported.", target.service.name)),
+            .evidence(format!("No instance of {} was imported.", target.service.name)),
     };
-    finding.details.extend(facts.trouble.iter().map(|trouble| format!("Last error: {trouble}")));
-    finding.detail(refer_to_peering_doctor(&target.service.tenancy.partition, peer))
+    finding.evidence.extend(facts.trouble.iter().map(|trouble| format!("Last error: {trouble}")));
+    if finding.code == Code::PeeringEnded {
+        return finding;
+    }
+    let scope = Scope::partition(&target.service.tenancy.partition);
+    finding.command(Command::Peering { verb: PeeringVerb::Doctor, scope, name: peer })
 }

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use mesh::HostPort;
 
 use crate::{
-    pairs::settings::{REWRITE_KEYS, Settings},
+    call::settings::{REWRITE_KEYS, Settings},
     report::{Code, Finding},
 };
 
@@ -63,11 +63,9 @@ impl Exchange {
         let summary = self.to_string();
         match self.result {
             Ok(..400) => Finding::new(Code::Request, summary),
-            Ok(400..500) => {
-                let details = settings.find(REWRITE_KEYS);
-                Finding { details, ..Finding::new(Code::RequestRefused, summary) }.with_remedy()
-            }
-            Ok(_) | Err(_) => Finding::new(Code::RequestFailed, summary).with_remedy(),
+            Ok(400..500) => Finding::new(Code::RequestRefused, summary)
+                .evidence_lines(settings.find(REWRITE_KEYS)),
+            Ok(_) | Err(_) => Finding::new(Code::RequestFailed, summary),
         }
     }
 }

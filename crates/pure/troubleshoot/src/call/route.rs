@@ -8,7 +8,7 @@ use model::{Str, config_entry::HttpRouteMatch};
 use super::target::Target;
 use crate::report::{Code, Finding};
 
-/// Start of the detail line that says which branch of a discovery chain has a fault. The trail
+/// Start of the evidence that says which branch of a discovery chain has a fault. The trail
 /// recognizes the line by this prefix, and copies it to the finding with the cause.
 pub(super) const CONTEXT: &str = "The discovery chain of";
 /// The weight of a split that takes all of a route's requests.
@@ -96,7 +96,7 @@ pub fn branches(plan: &Plan, forwarding: &Forwarding, known: &[Target]) -> Vec<B
                         route.clusters.iter().map(|to| (share(route, index, to.weight), to));
                     found.extend(shares.filter_map(|(share, to)| branch(share, &to.cluster)));
                     // The first match applies, so later routes get no requests.
-                    if route.matching == HttpRouteMatch::default() {
+                    if matches_all(&route.matching) {
                         break;
                     }
                 }
@@ -104,6 +104,11 @@ pub fn branches(plan: &Plan, forwarding: &Forwarding, known: &[Target]) -> Vec<B
             found
         }
     }
+}
+
+fn matches_all(matching: &HttpRouteMatch) -> bool {
+    let any_path = HttpRouteMatch { path_prefix: "/".into(), ..HttpRouteMatch::default() };
+    [HttpRouteMatch::default(), any_path].contains(matching)
 }
 
 fn share(route: &Route, index: usize, weight: u32) -> String {
@@ -132,7 +137,7 @@ pub fn describe(destination: &Target, branches: &[Branch]) -> Option<Finding> {
         return None;
     }
     let finding = Finding::new(Code::Route, format!("the discovery chain of {destination} sends"));
-    Some(Finding { details: branches.iter().map(Branch::describe).collect(), ..finding })
+    Some(finding.evidence_lines(branches.iter().map(Branch::describe)))
 }
 
 /// Returns the only target of the destination's discovery chain, for a source whose own plan is not
@@ -152,9 +157,7 @@ pub fn only_target<'t>(
     let summary = format!("the discovery chain of {destination} was not followed");
     let names = Vec::from_iter(names).join(", ");
     Err(Box::new(
-        Finding::new(Code::RouteUnchecked, summary)
-            .detail(format!("It leads to {names}."))
-            .with_remedy(),
+        Finding::new(Code::RouteUnchecked, summary).evidence(format!("It leads to {names}.")),
     ))
 }
 

@@ -8,11 +8,11 @@ use model::{
     CheckServiceNode, ServiceKind, Str,
     mesh::proxy_status::{ConfigState, ProxyStatus},
 };
-use syntax::shell::quoted;
 
 use super::{dial::TIMEOUT, target::Target, vantage::Vantage};
 use crate::{
     address::{is_link_local, is_loopback},
+    commands::Command,
     report::{Code, Finding, Status},
 };
 
@@ -69,10 +69,10 @@ impl SidecarFacts<'_> {
         });
         if *self.liveness == Liveness::Silent && !may_lack_port {
             let summary = format!("{subject} accepts connections, but does not respond");
-            return vec![Finding::new(Code::ProxyFrozen, summary).detail(format!(
-                "It did not react to a connection within {TIMEOUT:?}, so it is frozen or \
-                 overloaded. See its log, and restart it."
-            ))];
+            let seen = format!("It did not react to a connection within {TIMEOUT:?}.");
+            return vec![
+                Finding::new(Code::ProxyFrozen, summary).evidence(seen).on_host(node.node.as_str()),
+            ];
         }
         findings.iter_mut().for_each(|finding| self.adapt(finding));
         // A sidecar on another machine is reported by `Vantage::untested` instead.
@@ -81,8 +81,8 @@ impl SidecarFacts<'_> {
             && Status::of(&findings).exit_code() == 0
         {
             let summary = format!("{subject} was not seen to respond: {reason}");
-            let advice = "Its calls may work all the same. If they hang, restart it.";
-            findings.push(Finding::new(Code::ProxyUnverified, summary).detail(advice));
+            let finding = Finding::new(Code::ProxyUnverified, summary).on_host(node.node.as_str());
+            findings.push(finding.fix("If its calls hang, restart it."));
         }
         findings
     }
@@ -111,26 +111,22 @@ impl SidecarFacts<'_> {
             Code::ProxyRejected => finding.set_status(Status::Unknown),
             Code::ProxyNeverConnected if self.lacks_grpc => {
                 finding.summary.push_str(", which has no gRPC port");
-                finding.details = vec![
-                    "Envoy needs one. Set ports.grpc = 8502, restart the agent, and start Envoy."
-                        .to_owned(),
-                    format!(
-                        "The built-in proxy needs none: consul connect proxy{} -proxy-id {}",
-                        self.source.tenancy_flags(),
-                        quoted(&self.sidecar.service.id)
-                    ),
-                ];
+                let advice = "Set ports.grpc = 8502 and restart the agent for Envoy, or start the \
+                              built-in proxy, which needs no such port.";
+                finding.remedy.clear_commands();
+                *finding =
+                    std::mem::take(finding).fix(advice).on_host(self.sidecar.node.node.as_str());
             }
-            Code::ProxyNeverConnected if self.acls_enabled => finding.details.push(
-                "Without a token, ACLs may hide the registration from the proxy, which then \
-                 reports that no sidecar is registered. Give it one with -token-file."
+            Code::ProxyNeverConnected if self.acls_enabled => finding.evidence.push(
+                "ACLs may hide the registration from a proxy without -token-file, which then \
+                 reports that no sidecar is registered."
                     .to_owned(),
             ),
             Code::ProxyTokenRejected => {
                 self.downgrade_if_running(finding);
                 // Suggest a new service token only for an agent's sidecar. A dataplane gets its
                 // token by logging in, and a gateway needs more than a service identity.
-                if finding.commands.is_empty()
+                if finding.remedy.commands().is_empty()
                     && !self.is_gateway()
                     && self.status.is_none_or(|it| it.server.is_none())
                 {
@@ -145,20 +141,17 @@ impl SidecarFacts<'_> {
     fn downgrade_if_running(&self, finding: &mut Finding) {
         if *self.liveness == Liveness::Responds {
             finding.set_status(Status::Unknown);
-            let effect = "It still runs its last configuration, so its calls may work until the \
-                          destination moves or its leaf certificate expires.";
-            finding.details.push(effect.to_owned());
+            let state = "It still runs its last configuration, so its calls may work until the \
+                         destination moves or its leaf certificate expires.";
+            finding.evidence.push(state.to_owned());
         }
     }
 }
 
 /// Adds the remedy for a sidecar whose token does not suffice.
 pub(super) fn with_new_token(finding: Finding, source: &Target) -> Finding {
-    let command = format!(
-        "consul acl token create{} -service-identity={}",
-        source.tenancy_flags(),
-        quoted(&source.service.name)
-    );
-    let finding = Finding { commands: vec![command], ..finding };
-    finding.detail("The command creates a token. Restart the sidecar with its SecretID.")
+    let services: &[&str] = &[source.service.name.as_str()];
+    finding
+        .fix("Restart the sidecar with the SecretID of the token that the command creates.")
+        .command(Command::CreateToken { scope: source.command_scope(), services, policy: "" })
 }

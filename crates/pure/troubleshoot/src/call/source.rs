@@ -5,6 +5,7 @@ use syntax::{shell::quoted, spelling::closest};
 
 use super::{gateway, target::Target, trail::CallRequest, vantage::Vantage};
 use crate::{
+    commands::Command,
     proxies::is_synthetic,
     report::{Code, Finding, Status},
 };
@@ -80,12 +81,12 @@ pub fn check(
     } else if let Some(bare) = facts.instances.iter().find(is_bare) {
         let summary = format!("{source} has no sidecar on node {}", bare.node.node);
         let finding = Finding::new(Code::SourceNoSidecar, summary).with_status(Status::Unknown);
-        findings.push(finding.detail("The calls of that instance are not checked."));
+        findings.push(finding.evidence("The calls of that instance are not checked."));
     }
     if count > MAX_SIDECARS {
         sidecars.truncate(MAX_SIDECARS);
         let summary = format!("only {MAX_SIDECARS} of the {count} {role}s are checked");
-        findings.push(Finding::new(Code::SourceTooMany, summary).with_remedy());
+        findings.push(Finding::new(Code::SourceTooMany, summary));
     }
     (findings, Next::Sidecars(sidecars))
 }
@@ -93,7 +94,7 @@ pub fn check(
 /// Reports the hops of a source in another cluster, which only that cluster can check.
 pub fn at_peer(request: &CallRequest) -> Finding {
     let summary = format!("the caller's side of {} is not checked", request.source_target());
-    Finding::new(Code::SourceAtPeer, summary).with_remedy().actor(&*request.source_peer)
+    Finding::new(Code::SourceAtPeer, summary).in_peer(&*request.source_peer)
 }
 
 /// Reports a trace that was probably meant for the caller's cluster, and runs in the destination's.
@@ -105,12 +106,12 @@ pub fn in_wrong_cluster(request: &CallRequest) -> Finding {
     );
     Finding::new(Code::SourceMissing, summary)
         .with_status(Status::Unknown)
-        .detail("Run the command in the source's cluster.")
+        .fix("Run the command in the source's cluster.")
 }
 
 fn hidden(source: &Target, quantifier: &str) -> Finding {
     let summary = format!("ACLs may hide sidecars of {source}");
-    Finding::new(Code::SourceHidden, summary).detail(format!(
+    Finding::new(Code::SourceHidden, summary).fix(format!(
         "To see {quantifier} sidecar, the token needs service:read on {0} and on \
          {0}-sidecar-proxy, and node:read on all nodes.",
         source.service.name
@@ -130,7 +131,7 @@ fn without_sidecar(
     };
     if facts.instances.iter().any(|instance| instance.service.connect.native) {
         let finding = untraced("is Connect-native")
-            .detail("It finds the destination and connects to it itself. See its log.");
+            .evidence("It finds the destination and connects to it itself.");
         return (finding, Next::Destination { follows_chain: false });
     }
     if let Some(CheckServiceNode { service, .. }) =
@@ -139,14 +140,15 @@ fn without_sidecar(
         let finding = untraced(&format!("is of kind {}", service.kind));
         if service.kind != ServiceKind::ConnectProxy {
             let advice = "Check that its config entry lists the destination.";
-            return (finding.detail(advice), through_chain);
+            return (finding.fix(advice), through_chain);
         }
         let advice = format!("Name {} as the source.", service.proxy.destination_service_name);
-        return (finding.detail(advice), Next::Stop);
+        return (finding.fix(advice), Next::Stop);
     }
     if facts.has_unregistered_proxy {
         let finding = untraced("has a proxy that is configured by flags")
-            .detail("Compare its -upstream flags with the destination, and see its log.");
+            .fix("Compare its -upstream flags with the destination, and see its log.")
+            .on_host(vantage.node);
         return (finding, through_chain);
     }
     if facts.may_be_filtered {
@@ -156,8 +158,9 @@ fn without_sidecar(
         let summary = format!("the sidecar of {source} was deregistered while it was running");
         let finding = Finding::new(Code::SourceNoSidecar, summary)
             .with_status(Status::Unknown)
-            .detail("Until it stops, it uses its last configuration, and reports no calls.")
-            .detail("Register it again with `consul services register`.");
+            .evidence("Until it stops, it uses its last configuration, and reports no calls.")
+            .fix("Register it again with `consul services register`.")
+            .on_host(vantage.node);
         return (finding, through_chain);
     }
     // Only its own agent knows of a proxy that is configured by flags.
@@ -170,20 +173,23 @@ fn without_sidecar(
         None => match closest(&source.service.name, facts.local_names.iter().map(|it| &**it))
             .filter(|name| **name != *source.service.name)
         {
-            Some(name) => {
-                (unregistered(status, request).detail(format!("Did you mean {name}?")), Next::Stop)
-            }
+            Some(name) => (
+                unregistered(status, request).evidence(format!("Did you mean {name}?")),
+                Next::Stop,
+            ),
             None => {
                 let advice = "Register it with `consul services register` or `consul connect run`.";
-                (unregistered(status, request).detail(advice), through_chain)
+                (unregistered(status, request).fix(advice), through_chain)
             }
         },
     };
-    finding.details.extend((!is_certain).then(|| {
+    finding.evidence.extend((!is_certain).then(|| {
         "A proxy that is configured by flags alone is known only to the agent on its node.".into()
     }));
-    let dns = format!("If it calls without a sidecar, run `{}`.", request.command("-dns"));
-    (finding.detail(dns), next)
+    let destination = request.destination.full_name();
+    let trace = Command::Trace { source: source.full_name(), destination, dns: true, node: "" };
+    let dns = format!("Calls without a sidecar are checked only by `{trace}`.");
+    (finding.evidence(dns), next)
 }
 
 fn unregistered(status: Status, request: &CallRequest) -> Finding {
@@ -199,14 +205,12 @@ fn no_sidecar(status: Status, source: &Target, instance: &CheckServiceNode) -> F
     let summary = format!("{source} has no sidecar on node {}", instance.node.node);
     let finding = Finding::new(Code::SourceNoSidecar, summary).with_status(status);
     if is_synthetic(&instance.node) {
-        return finding.detail("Annotate its pods with consul.hashicorp.com/connect-inject=true.");
+        return finding.fix("Annotate its pods with consul.hashicorp.com/connect-inject=true.");
     }
-    finding
-        .detail("Add `connect { sidecar_service {} }` to its definition, and register it again.")
-        .detail(format!(
-            "Then start the sidecar with `consul connect proxy{} -sidecar-for {}`, or with `consul \
-             connect envoy`.",
-            source.tenancy_flags(),
-            quoted(&instance.service.id)
-        ))
+    finding.on_host(instance.node.node.as_str()).fix(format!(
+        "Add `connect {{ sidecar_service {{}} }}` to its definition, register it again, and start \
+         `consul connect proxy{} -sidecar-for {}`.",
+        source.command_scope(),
+        quoted(&instance.service.id)
+    ))
 }

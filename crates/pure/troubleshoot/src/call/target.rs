@@ -12,7 +12,7 @@ use model::{
 use syntax::spelling::closest;
 
 use crate::{
-    commands::tenancy_flags,
+    commands,
     destination::service_name,
     report::{Code, Finding},
 };
@@ -93,10 +93,10 @@ impl Target {
         FullName::new(&self.peer, &self.service.tenancy, &self.service.name)
     }
 
-    /// Returns the flags that select the service's partition and namespace, each after a space.
-    pub(super) fn tenancy_flags(&self) -> String {
+    /// Returns the service's partition and namespace, for a command.
+    pub(super) fn command_scope(&self) -> commands::Scope<'_> {
         let Tenancy { partition, namespace } = &self.service.tenancy;
-        tenancy_flags(partition, namespace)
+        commands::Scope::new(partition, namespace)
     }
 
     fn qualified_name(&self) -> String {
@@ -140,9 +140,10 @@ impl Nearby {
     pub(super) fn unregistered(&self, code: Code, target: &Target) -> Finding {
         let finding = Finding::new(code, format!("{target} is not registered"));
         match closest(&target.service.name, self.local_names.iter().map(|name| &**name)) {
-            Some(name) => finding.detail(format!("Did you mean {name}?")),
-            None => finding
-                .detail("Register it with `consul services register` or `consul connect run`."),
+            Some(name) => finding.evidence(format!("Did you mean {name}?")),
+            None => {
+                finding.fix("Register it with `consul services register` or `consul connect run`.")
+            }
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use model::{Str, intention::Service};
 use serde::{Deserialize, Serialize};
-use syntax::shell::quote_arguments;
 
 use super::{request::RequestPath, route, target::Target};
 use crate::report::{Code, Finding, Group, Status};
@@ -31,14 +30,6 @@ impl CallRequest {
 
     pub fn source_target(&self) -> Target {
         Target { peer: self.source_peer.clone().into(), service: self.source.clone() }
-    }
-
-    /// Returns the command that traces this call with `flag`, which may be empty.
-    pub(super) fn command(&self, flag: &str) -> String {
-        let [source, destination] =
-            [&self.source_target(), &self.destination].map(|it| it.full_name().to_string());
-        let command = format!("consul troubleshoot call {flag}");
-        format!("{} {}", command.trim_end(), quote_arguments(&[&source, &destination]))
     }
 }
 
@@ -75,12 +66,12 @@ impl Verdict {
         }
     }
 
-    /// Adds details if the hop is not OK.
+    /// Adds evidence if the hop is not OK.
     #[must_use]
     pub fn with_context(mut self, lines: &[String]) -> Self {
         let (Self::Final(finding) | Self::Symptom { finding, .. }) = &mut self;
         if finding.status != Status::Ok {
-            finding.details.extend_from_slice(lines);
+            finding.evidence.extend_from_slice(lines);
         }
         self
     }
@@ -105,35 +96,30 @@ pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>
     if symptom.code == Code::DestinationClosed && is_cleared {
         symptom = closed_by_application(symptom);
     } else if symptom.code == Code::DestinationClosed && is_allowed {
-        symptom.details.truncate(1);
-        symptom = symptom.detail(
-            "The intentions allow the call. The log of the destination's proxy shows why its \
-             connection to the application ends.",
-        );
+        symptom = symptom
+            .evidence("The intentions allow the call.")
+            .fix("See the log of the destination's proxy for why the connection ends.");
     }
     let Some(cause) = hops.iter_mut().find(|hop| hop.is_broken()) else {
         hops.push(symptom);
         return hops;
     };
-    cause.details.push(format!("Effect on the caller: {}.", symptom.summary));
-    if let Some(line) = symptom.details.iter().find(|line| line.starts_with(route::CONTEXT)) {
-        let advice = "If that is a mistake, correct its service-resolver, -splitter or -router.";
-        cause.details.push(format!("{line} {advice}"));
-    }
+    cause.absorb("As a result", &symptom);
+    cause.evidence.extend(symptom.evidence.into_iter().find(|it| it.starts_with(route::CONTEXT)));
     hops
 }
 
 /// Downgrades the finding about a closed connection: the destination shows no fault, so the
 /// application may have closed it.
-fn closed_by_application(mut finding: Finding) -> Finding {
-    finding.set_status(Status::Unknown);
-    finding.details = vec![
-        "The intentions allow the call, and the application passes its checks.".to_owned(),
-        "If it closes connections that send nothing, calls may work. Otherwise see the logs of the \
-         application and of its sidecar, which also closes those beyond MaxInboundConnections."
-            .to_owned(),
-    ];
+fn closed_by_application(finding: Finding) -> Finding {
     finding
+        .with_status(Status::Unknown)
+        .evidence("The intentions allow the call, and the application passes its checks.")
+        .evidence("If it closes connections that send nothing, calls may work.")
+        .fix(
+            "If calls fail, see the logs of the application and of its sidecar, which also closes \
+             connections beyond MaxInboundConnections.",
+        )
 }
 
 /// The signal that a trace cannot go on.
@@ -149,7 +135,7 @@ pub struct Trail {
 impl Trail {
     /// Adds a finding, unless another branch of the path has already added it.
     ///
-    /// Further findings about stale health become details of the first, because they share its
+    /// Further findings about stale health become evidence of the first, because they share its
     /// remedy.
     ///
     /// # Errors
@@ -158,14 +144,12 @@ impl Trail {
         if self.is_broken() {
             return Err(Stopped);
         }
-        let is_stale = |it: &Finding| it.code == Code::HealthStale && it.actor == finding.actor;
+        let is_stale =
+            |it: &Finding| it.code == Code::HealthStale && it.remedy.peer == finding.remedy.peer;
         if is_stale(&finding)
             && let Some(first) = self.findings.iter_mut().find(|it| is_stale(it))
         {
-            let line = format!("Also, {}.", finding.summary);
-            if first.summary != finding.summary && !first.details.contains(&line) {
-                first.details.push(line);
-            }
+            first.absorb("Also", &finding);
         } else if !self.findings.contains(&finding) {
             self.findings.push(finding);
         }

@@ -13,17 +13,17 @@ use model::{
     mesh::proxy_status::{ConfigState, ProxyStatus},
 };
 use serde_json::json;
-use syntax::{shell::quoted, spelling::closest};
+use syntax::spelling::closest;
 
 use super::{
-    dead_end::write_command,
     listener::Entrance,
     route::{Branch, branches},
     target::{Nearby, Target},
-    trail::{CallRequest, Verdict},
+    trail::Verdict,
 };
 use crate::{
     cluster::list_names,
+    commands::Command,
     extensions,
     proxies::{cause::Cause, is_synthetic},
     report::{Code, Finding, Status},
@@ -76,7 +76,7 @@ impl Found {
         } else {
             Finding::new(Code::UpstreamRejected, format!("the sidecar cannot listen on {address}"))
         };
-        Some(finding.detail(message.as_str()).detail(cause.advice()))
+        Some(finding.evidence(message.as_str()).fix(cause.advice()))
     }
 }
 
@@ -167,7 +167,9 @@ impl<'f> UpstreamFacts<'f> {
                     "{source} has a route to {destination} {way}, if its traffic is redirected"
                 ),
             )
-            .detail("The rules of `consul connect redirect-traffic` cannot be checked from here."),
+            .evidence(
+                "The rules of `consul connect redirect-traffic` cannot be checked from here.",
+            ),
             _ => Finding::new(Code::Upstream, format!("{source} calls {destination} {way}")),
         };
         let conditions = extensions::of_listener(&source, self.plan, outbound_chain.listener)
@@ -194,7 +196,9 @@ impl<'f> UpstreamFacts<'f> {
         }
         if listed.iter().any(|target| target.is_same(destination)) && !is_transparent {
             let summary = format!("upstream {destination} of {sidecar} has no listener");
-            return Verdict::Final(Finding::new(Code::UpstreamNoListener, summary).with_remedy());
+            return Verdict::Final(
+                Finding::new(Code::UpstreamNoListener, summary).on_host(self.host()),
+            );
         }
         let mut namesakes = listed.iter().filter(|it| it.service.name.matches(name));
         let namesake = namesakes.find(|it| !it.is_same(destination));
@@ -206,17 +210,16 @@ impl<'f> UpstreamFacts<'f> {
             // `other`, which has that name elsewhere.
             Some(other) if destination.is_local() && nearby.lacks(name) => {
                 let summary = format!("{destination} is not registered; the upstream is {other}");
-                let request = CallRequest::new(Target::of_plan(self.plan).service, other.clone());
-                Finding::new(Code::DestinationOtherName, summary).command(request.command(""))
+                let source = Target::of_plan(self.plan);
+                Finding::new(Code::DestinationOtherName, summary)
+                    .command(Command::trace(source.full_name(), other.full_name()))
             }
             Some(other) => {
                 let summary = format!("{sidecar} has an upstream for {other}, not {destination}");
                 Finding::new(Code::UpstreamOtherTarget, summary)
-                    .detail("Correct its destination_peer, _namespace or _partition.")
-                    .detail(format!(
-                        "To trace that upstream, name {}.",
-                        quoted(&other.full_name().to_string())
-                    ))
+                    .fix("Correct its destination_peer, _namespace or _partition.")
+                    .on_host(self.host())
+                    .evidence(format!("The upstream's full name is {}.", other.full_name()))
             }
             None if destination.is_local() && nearby.lacks(name) && nearby.exporters.is_empty() => {
                 nearby.unregistered(Code::DestinationMissing, destination)
@@ -239,9 +242,9 @@ impl<'f> UpstreamFacts<'f> {
         let mut discoveries = self.plan.clusters.values().map(|cluster| &cluster.discovery);
         let passes_through = discoveries.any(|it| *it == Discovery::OriginalDestination);
         if passes_through && self.virtual_ip.is_none() && destination.is_local() {
-            return Verdict::Final(Finding::new(Code::UpstreamOutsideMesh, summary).with_remedy());
+            return Verdict::Final(Finding::new(Code::UpstreamOutsideMesh, summary));
         }
-        let finding = Finding::new(Code::UpstreamNoRoute, summary).with_remedy();
+        let finding = Finding::new(Code::UpstreamNoRoute, summary);
         Verdict::Symptom { finding, may_be_denial: true }
     }
 
@@ -251,13 +254,13 @@ impl<'f> UpstreamFacts<'f> {
         let mut finding = Finding::new(Code::UpstreamMissing, summary);
         let names = listed.iter().map(|target| &*target.service.name);
         if let Some(name) = closest(&service.name, names) {
-            finding = finding.detail(format!("Its upstream {name} may be a misspelling."));
+            finding = finding.evidence(format!("Its upstream {name} may be a misspelling."));
         } else if !listed.is_empty() {
             let names: Vec<String> = listed.iter().map(Target::to_string).collect();
-            finding = finding.detail(format!("Its upstreams are: {}.", list_names(&names)));
+            finding = finding.evidence(format!("Its upstreams are: {}.", list_names(&names)));
         }
         if is_synthetic(&self.sidecar.node) {
-            return finding.detail(
+            return finding.fix(
                 "Add it to the pod annotation consul.hashicorp.com/connect-service-upstreams.",
             );
         }
@@ -274,15 +277,18 @@ impl<'f> UpstreamFacts<'f> {
         let fields = fields.iter().filter(|(_, _, is_needed)| *is_needed);
         let fields: Vec<String> =
             fields.map(|(key, value, _)| format!("destination_{key} = {value:?}")).collect();
-        finding
-            .detail(format!(
-                "Add {{ {}, local_bind_port = PORT }} to the upstreams of its definition, and run \
-             `consul services register` or `consul reload` on that node.",
-                fields.join(", ")
-            ))
-            .detail(
-                "With `consul connect install`, add -upstream instead; with `run`, also -replace.",
-            )
+        finding.on_host(self.host()).fix(format!(
+            "Add `{{ {}, local_bind_port = PORT }}` to its upstreams and run `consul services \
+             register` or `consul reload`, or add -upstream to `consul connect install` or \
+             `consul connect run -replace`.",
+            fields.join(", ")
+        ))
+    }
+
+    /// Returns the node that has the sidecar's definition, or an empty name for a pod.
+    fn host(&self) -> &str {
+        let node = &self.sidecar.node;
+        if is_synthetic(node) { "" } else { node.node.as_str() }
     }
 
     fn registered_target(&self, upstream: &Upstream) -> Target {
@@ -305,21 +311,21 @@ pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
     } else {
         format!("the upstream {name} does not name peer {peer}: set destination_peer")
     };
-    let finding = Finding::new(Code::UpstreamPeerOmitted, summary).detail(format!(
-        "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, and \
-         register the source again."
-    ));
+    let finding = Finding::new(Code::UpstreamPeerOmitted, summary)
+        .evidence(format!("The upstream names the local service {name}."));
+    let advice = format!("Register the source again with destination_peer = {peer:?}");
     // Suggest a redirect to the peer only if no local service has the upstream's name, because the
     // redirect would divert the local service's callers too.
     if !is_imported || !nearby.lacks(name) {
-        return finding;
+        return finding.fix(advice + ".");
     }
     let entry = json!({
         "Kind": "service-resolver", "Name": name, "Redirect": {"Service": name, "Peer": peer},
     });
+    let scope = imported.command_scope();
     finding
-        .detail(format!("The command instead redirects every caller of {name}."))
-        .command(write_command(imported, &entry, 0))
+        .fix(format!("{advice}, or redirect every caller of {name} with the command."))
+        .command(Command::WriteConfig { scope, json: &entry.to_string(), index: 0 })
 }
 
 fn target_of(upstream: &UpstreamSpec) -> Target {

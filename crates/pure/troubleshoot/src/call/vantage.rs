@@ -1,12 +1,12 @@
 //! The agent that makes a trace's connections, and the nodes whose network it cannot test.
 
 use model::Node;
-use syntax::shell::quoted;
 
 use super::trail::CallRequest;
 use crate::{
     address::is_loopback,
     cluster::list_names,
+    commands::Command,
     proxies::is_synthetic,
     report::{Code, Finding},
 };
@@ -53,27 +53,20 @@ impl Vantage<'_> {
         let plural = if names.len() == 1 { "" } else { "s" };
         let summary =
             format!("the network from node{plural} {} was not tested", list_names(&names));
-        let finding = Finding::new(Code::ReachOtherNode, summary);
-        let with_agent = others.iter().filter(|it| !is_synthetic(it) && !agentless.contains(it));
-        let Some(first) = with_agent.map(|node| node.node.as_str()).min() else {
-            return Some(finding.detail(format!(
-                "The connections were made from node {}, which a firewall or network policy may \
-                 treat differently. No agent runs beside the source, so test with a real call.",
-                self.node
-            )));
-        };
-        let flag =
-            if request.uses_dns { "-dns".to_owned() } else { format!("-node={}", quoted(first)) };
-        let finding = finding.detail(format!(
+        let finding = Finding::new(Code::ReachOtherNode, summary).evidence(format!(
             "The connections were made from node {}, which a firewall may treat differently.",
             self.node
         ));
-        let advice = "Repeat this trace while the source makes calls there.";
-        let finding = finding.details((!request.uses_dns).then(|| advice.to_owned()));
-        let finding = finding.detail(format!(
-            "To test without a call, run the command below on node {first}. With ACLs, it needs \
-             the source's token."
-        ));
-        Some(finding.command(request.command(&flag)))
+        let with_agent = others.iter().filter(|it| !is_synthetic(it) && !agentless.contains(it));
+        let Some(first) = with_agent.map(|node| node.node.as_str()).min() else {
+            return Some(finding.fix("No agent runs beside the source, so test with a real call."));
+        };
+        let source = request.source_target();
+        Some(finding.on_host(first).command(Command::Trace {
+            source: source.full_name(),
+            destination: request.destination.full_name(),
+            dns: request.uses_dns,
+            node: if request.uses_dns { "" } else { first },
+        }))
     }
 }

@@ -63,8 +63,8 @@ impl AdmissionErrors {
             format!("{name} cannot connect to any server, although they are alive in gossip");
         Some(
             Finding::new(Code::AgentDisconnected, summary)
-                .detail("Changes to its services and checks do not reach the catalog.")
-                .detail(remedy),
+                .effect("Changes to its services and checks do not reach the catalog.")
+                .fix(remedy),
         )
     }
 
@@ -89,29 +89,26 @@ impl AdmissionErrors {
         // advice with that cause.
         let disconnected = self.disconnected(&report.agent);
         if let Some(cause) = &disconnected {
-            finding.summary.clone_from(&cause.summary);
-            finding.details.clear();
+            *finding = cause.clone().restated(Code::QuorumNoServers, &cause.summary);
             lines.retain(|_| may_read);
             let error = self.connection.as_ref().filter(|_| may_read && lines.is_empty());
             lines.extend(error.map(|error| format!("Cause: {}", one_line(error))));
-            lines.extend(cause.details.iter().cloned());
-        } else if [&self.join, &self.auto_encrypt]
-            .into_iter()
-            .flatten()
-            .any(|error| JoinCause::of(error).is_some())
+        } else if let Some(cause) =
+            self.join.iter().chain(&self.auto_encrypt).find_map(|error| JoinCause::of(error))
         {
-            finding.details.clear();
+            finding.evidence.clear();
+            finding.remedy.text = format!("Correct the agent's set-up: {}.", cause.describe());
+            finding.remedy.host.clone_from(&report.agent);
         }
         let join_cause = self.join.as_deref().and_then(JoinCause::of);
         if matches!(join_cause, Some(JoinCause::OtherGossipKey | JoinCause::OneSidedGossipKey)) {
-            lines.push(WRONG_KEY.to_owned());
+            WRONG_KEY.clone_into(&mut finding.remedy.text);
         }
         if !may_read && !self.is_empty() {
-            let advice = "The full error is in its log. To see it here, use a token with \
-                          agent:read that needs no server: acl.tokens.agent_recovery.";
-            lines.push(advice.to_owned());
+            let note = "The full error is in its log, and is shown to acl.tokens.agent_recovery.";
+            lines.push(note.to_owned());
         }
-        finding.details.splice(0..0, lines);
+        finding.evidence.splice(0..0, lines);
         if disconnected.is_some() {
             let consequences = [Code::ServerUnreachable, Code::AgentTokenNotChecked];
             report.findings.retain(|it| !consequences.contains(&it.code));
@@ -129,7 +126,7 @@ impl AdmissionErrors {
             let finding = Finding::new(Code::ClockSkew, summary).with_status(Status::Broken);
             let other =
                 "If its date -u is right, the certificates come from a clock that is ahead.";
-            report.findings.insert(0, finding.with_remedy().detail(other));
+            report.findings.insert(0, finding.evidence(other));
         }
     }
 }
@@ -142,7 +139,7 @@ mod tests {
     fn details(errors: &AdmissionErrors, may_read: bool) -> Vec<String> {
         let mut report = unverified("c1", Outage::NoServers);
         errors.explain(&mut report, may_read);
-        report.findings.remove(0).details
+        report.findings.remove(0).details()
     }
 
     #[test]
@@ -155,7 +152,7 @@ mod tests {
         ] {
             let [auto_encrypt, connection] = [request, connection].map(|it| Some(it.to_owned()));
             let errors = AdmissionErrors { join: None, auto_encrypt, connection };
-            assert_eq!(errors.disconnected("c1").unwrap().details[1], remedy);
+            assert_eq!(errors.disconnected("c1").unwrap().remedy.text, remedy);
         }
     }
 
@@ -180,6 +177,6 @@ mod tests {
         let withheld = details(&errors, false).concat();
         assert!(withheld.contains("its node name is in use"), "{withheld}");
         assert!(withheld.contains("agent_recovery") && !withheld.contains("10.0."), "{withheld}");
-        assert!(details(&AdmissionErrors::default(), false)[0].starts_with("Start the servers"));
+        assert!(details(&AdmissionErrors::default(), false)[1].starts_with("Start the servers"));
     }
 }

@@ -4,8 +4,8 @@ use model::{
     Timestamp,
     agent_ca::{AgentCa, ServerProgress},
 };
-use syntax::shell::quoted;
 
+use crate::commands::{Command, Scope};
 use crate::report::{Code, Finding};
 
 /// Time after which an unfinished rotation of the agent CA is reported as stuck, in nanoseconds.
@@ -17,7 +17,7 @@ pub fn findings(ca: Option<&AgentCa>, servers: &[ServerProgress], now: Timestamp
     let Some(ca) = ca else {
         let summary = "The cluster's data has no agent CA, so no server can renew its certificate";
         let remedy = "Restore a snapshot of this cluster from after its last CA rotation.";
-        return vec![Finding::new(Code::AgentCaMissing, summary).detail(remedy)];
+        return vec![Finding::new(Code::AgentCaMissing, summary).fix(remedy)];
     };
     let is_stuck = ca.previous.is_some() && now.0.saturating_sub(ca.created_at.0) > ROTATION_NANOS;
     servers.iter().filter(|_| is_stuck).filter_map(waiting).collect()
@@ -29,9 +29,13 @@ pub fn waiting(server: &ServerProgress) -> Option<Finding> {
     let summary =
         format!("The rotation of the agent CA waits for {name}, which {}", pending.as_ref()?);
     let finding = Finding::new(Code::AgentCaRotation, summary)
-        .detail("The previous CA stays trusted until then. The rotation ends by itself.")
-        .detail(format!("Start or repair {name}. If it is gone for good, remove it:"));
-    Some(finding.command(format!("consul cluster remove -partition default {}", quoted(name))))
+        .effect("The previous CA stays trusted until then. The rotation ends by itself.")
+        .fix(format!("Start or repair {name}. If it is gone for good, remove it."));
+    Some(finding.command(Command::RemoveHost {
+        scope: Scope::partition(""),
+        node: name,
+        force: false,
+    }))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use model::comparison::{ComparisonState, Divergence};
 use serde::{Deserialize, Serialize};
 
-use super::one_line;
+use super::{one_line, withhold_commands};
 use crate::report::{Code, Finding};
 
 /// Limits to which a client agent's report is truncated, because that agent is not trusted.
@@ -57,26 +57,32 @@ impl AgentReport {
     /// Truncates and sanitizes the report of the client agent `name`, which is not trusted.
     ///
     /// The result has no commands for the operator to paste and no facts that only servers report,
-    /// and each of its findings names the agent.
+    /// and each of its findings names the agent. No remedy is assigned to another host or a peer.
     #[must_use]
     pub fn bounded(mut self, name: &str) -> Self {
         self.findings.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
         let mut findings = Vec::new();
         let mut bytes = 0;
+        let mut bound = |text: &String| {
+            let line = one_line(text);
+            bytes += line.len();
+            (bytes <= MAX_TEXT_BYTES).then_some(line)
+        };
         for found in self.findings.iter().take(MAX_FINDINGS) {
             let summary = one_line(&found.summary);
             let summary =
                 if summary.contains(name) { summary } else { format!("{name}: {summary}") };
             let code = Code::decode(&one_line(found.code.as_str()));
             let mut finding = Finding { code, status: found.status, summary, ..Finding::default() };
-            for line in found.details.iter().take(MAX_DETAILS).map(|line| one_line(line)) {
-                bytes += line.len();
-                finding.details.extend((bytes <= MAX_TEXT_BYTES).then_some(line));
+            finding.remedy.text = bound(&found.remedy.text).unwrap_or_default();
+            finding.effect = bound(&found.effect).unwrap_or_default();
+            finding.since = found.since;
+            finding.evidence.extend(found.evidence.iter().take(MAX_DETAILS).filter_map(&mut bound));
+            if found.remedy.host == name {
+                finding = finding.on_host(name);
             }
-            if !found.commands.is_empty() {
-                finding
-                    .details
-                    .push(format!("For a command to paste, run consul doctor on {name}."));
+            if !found.remedy.commands().is_empty() {
+                withhold_commands(&mut finding, name);
             }
             findings.push(finding);
         }

@@ -49,14 +49,14 @@ pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Fi
         let summary = format!("{node} cannot read back {count} of its {total} retained backups");
         let named = facts.damaged.iter().take(if may_read_agent { MAX_NAMED } else { 0 });
         let details = named.map(|file| format!("{}.", one_line(file)));
-        details.fold(Finding::new(Code::BackupDamaged, summary), Finding::detail).with_remedy()
+        Finding::new(Code::BackupDamaged, summary).evidence_lines(details)
     });
     let not_copied = facts.copy_error.as_ref().map(|cause| {
         Finding::new(Code::BackupNotCopied, format!("backup.command fails on {node}"))
-            .detail(format!("Cause: {}.", one_line(cause)))
-            .with_remedy()
+            .evidence(format!("Cause: {}.", one_line(cause)))
     });
-    [finding(node, facts, may_read_agent), damaged, not_copied].into_iter().flatten().collect()
+    let found = [finding(node, facts, may_read_agent), damaged, not_copied];
+    found.into_iter().flatten().map(|finding| finding.on_host(node)).collect()
 }
 
 /// Reports a failing or overdue backup. A storage error names paths from the configuration, so it
@@ -67,20 +67,21 @@ fn finding(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Option<Find
         Some(BackupError::Storage(cause)) => {
             let cause = if may_read_agent { cause.as_str() } else { "shown with agent:read" };
             Finding::new(Code::BackupFailing, format!("the backups of {node} fail"))
-                .detail(format!("Cause: {}.", one_line(cause)))
-                .detail("It retries every minute, and at once after consul reload.")
+                .evidence(format!("Cause: {}.", one_line(cause)))
+                .evidence("It retries every minute, and at once after consul reload.")
         }
         _ if facts.delay < facts.interval.clamp(MIN_DELAY, MAX_DELAY) => return None,
-        Some(BackupError::NoLeader) => overdue().detail(
-            "No leader confirms that its data is current. Restore the quorum or its connection to \
-             the leader. To save its data as it is, run consul snapshot save -stale on it.",
-        ),
-        None => overdue().detail(
-            "The backup has not finished. Check that the file system of backup.directory \
-             responds, or raise backup.interval.",
+        Some(BackupError::NoLeader) => {
+            overdue().evidence("No leader confirms that its data is current.").fix(
+                "Restore the quorum or its connection to the leader. To save its data as it is, \
+                 run `consul snapshot save -stale`.",
+            )
+        }
+        None => overdue().evidence("The backup has not finished.").fix(
+            "Check that the file system of backup.directory responds, or raise backup.interval.",
         ),
     };
-    Some(finding.detail(match facts.age {
+    Some(finding.evidence(match facts.age {
         Some(age) => format!("Its newest backup is {} old.", format_span(age.as_secs())),
         None => "It has no verified backup.".to_owned(),
     }))
@@ -123,7 +124,7 @@ mod tests {
             let found = findings("s1", &facts, may_read);
             let codes: Vec<Code> = found.iter().map(|finding| finding.code.clone()).collect();
             assert_eq!(codes, [Code::BackupDamaged, Code::BackupNotCopied]);
-            assert_eq!(found[0].details.concat().contains("/mnt"), may_read);
+            assert_eq!(found[0].evidence.concat().contains("/mnt"), may_read);
         }
         assert!(findings("s1", &BackupFacts::default(), true).is_empty());
     }
@@ -135,7 +136,7 @@ mod tests {
         for may_read in [false, true] {
             let finding = finding("s1", &facts, may_read).unwrap();
             assert_eq!(finding.code, Code::BackupFailing);
-            assert_eq!(finding.details.concat().contains("/mnt"), may_read);
+            assert_eq!(finding.evidence.concat().contains("/mnt"), may_read);
         }
     }
 }

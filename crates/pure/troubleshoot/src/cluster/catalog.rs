@@ -34,11 +34,11 @@ pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Fi
     let mut findings = super::removed::former_peers(store, is_allowed);
     if !mixed.is_empty() {
         let summary = format!("service names differ only in letter case: {}", list_names(&mixed));
-        findings.push(Finding::new(Code::CatalogMixedSpelling, summary).with_remedy());
+        findings.push(Finding::new(Code::CatalogMixedSpelling, summary));
     }
     if !unused.is_empty() {
         let summary = format!("mesh gateways are registered but not used: {}", list_names(&unused));
-        findings.push(Finding::new(Code::CatalogUnverifiedGateway, summary).with_remedy());
+        findings.push(Finding::new(Code::CatalogUnverifiedGateway, summary));
     }
     findings
 }

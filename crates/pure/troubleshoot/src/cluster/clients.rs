@@ -25,6 +25,9 @@ pub struct ClientSurvey {
     pub error: Option<String>,
 }
 
+/// Part of the summary about an agent that may just have stopped.
+pub(crate) const NO_RESPONSE: &str = "is alive in gossip, but does not respond to";
+
 /// Returns the finding that is shown in place of an agent's own, if the caller lacks `agent:read`.
 pub fn hidden(name: &str) -> Finding {
     Finding::needs(Code::AgentNotChecked, &format!("the state of {name}"), "agent:read")
@@ -34,9 +37,7 @@ pub fn hidden(name: &str) -> Finding {
 /// verify that the request came from a server.
 pub fn withheld(name: &str, cause: &str) -> Finding {
     let summary = format!("{name} has findings, but could not give them to the server that asked");
-    Finding::new(Code::AgentNotChecked, summary)
-        .detail(format!("Cause: {cause}"))
-        .detail(format!("Run consul doctor on {name}."))
+    Finding::new(Code::AgentNotChecked, summary).evidence(format!("Cause: {cause}")).on_host(name)
 }
 
 pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
@@ -55,7 +56,7 @@ pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
         let mut names: Vec<&str> = rest.iter().map(|(name, _)| *name).collect();
         names.dedup();
         if let Some(last) = findings.last_mut().filter(|_| !names.is_empty()) {
-            last.details
+            last.evidence
                 .push(format!("Findings of this kind also concern {}.", list_names(&names)));
         }
     }
@@ -64,6 +65,7 @@ pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
             Code::AgentNotChecked,
             format!("the other client agents were not checked: {cause}"),
         )
+        .fix("Run `consul doctor` on a server.")
     }));
     findings
 }
@@ -73,15 +75,18 @@ fn silence(probe: &Probe, server: &str) -> Option<Finding> {
     match &probe.outcome {
         // An agent that does not support the request is already reported by `version.skew`.
         Outcome::Responded { .. } | Outcome::Unsupported => None,
-        Outcome::Rejected(cause) => {
-            Some(Finding::new(Code::AgentNotChecked, format!("{name} was not checked: {cause}")))
-        }
+        Outcome::Rejected(cause) => Some(
+            Finding::new(Code::AgentNotChecked, format!("{name} was not checked: {cause}"))
+                .on_host(name),
+        ),
         Outcome::Unreachable(cause) => {
-            let summary = format!("{name} is alive in gossip, but does not respond to {server}");
-            Some(Finding::new(Code::AgentNotChecked, summary).detail(format!("Cause: {cause}")).detail(
-                "Allow TCP on its gossip port (ports.serf_lan, 8301). If it has just stopped or \
-                 frozen, gossip reports that within a minute.",
-            ))
+            let summary = format!("{name} {NO_RESPONSE} {server}");
+            let remedy = format!(
+                "If it still runs, allow TCP from {server} to its gossip port (ports.serf_lan, \
+                 8301)."
+            );
+            let finding = Finding::new(Code::AgentNotChecked, summary).fix(remedy).on_host(name);
+            Some(finding.evidence(format!("Cause: {cause}")))
         }
     }
 }

@@ -75,7 +75,7 @@ fn finding(reading: &Reading<'_>, reference: &Reading<'_>) -> Option<Finding> {
     Some(
         Finding::new(Code::ClockSkew, summary)
             .with_status(status)
-            .detail("Tokens expire at the wrong time, and new certificates can be rejected.")
-            .with_remedy(),
+            .effect("Tokens expire at the wrong time, and new certificates can be rejected.")
+            .on_host(name),
     )
 }

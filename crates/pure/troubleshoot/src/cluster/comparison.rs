@@ -28,22 +28,24 @@ pub(super) fn server_finding(probes: &[Probe], probe: &Probe) -> Option<Finding>
         let copy = one_line(&copy?);
         let summary = format!("the state of server {name} differed, and was repaired");
         Finding::new(Code::ServerRepaired, summary)
-            .details(found)
-            .detail(format!("Its earlier state is in {copy} on {name}."))
+            .evidence_lines(found)
+            .evidence(format!("Its earlier state is in {copy} on {name}."))
     } else {
         let failure = error.map(|error| format!("The repair fails: {}", one_line(&error)));
-        quarantined(name).details(found).details(failure)
+        quarantined(name).evidence_lines(found).evidence_lines(failure)
     };
-    Some(finding.with_remedy())
+    Some(finding.on_host(name))
 }
 
 fn forked(name: &str, HistoryFork { leader, index }: &HistoryFork) -> Finding {
     let leader = one_line(leader);
     let summary = format!("server {name} has committed writes that the leader {leader} lacks");
     Finding::new(Code::ServerHistoryDiffers, summary)
-        .detail(format!("Their logs differ from index {index} on, so it does not follow {leader}."))
-        .detail(format!("{name} may have the last copy of those writes."))
-        .with_remedy()
+        .evidence(format!(
+            "Their logs differ from index {index} on, so it does not follow {leader}."
+        ))
+        .evidence(format!("{name} may have the last copy of those writes."))
+        .on_host(name)
 }
 
 /// Reports the files that a server's repairs have left.
@@ -66,7 +68,7 @@ pub(super) fn file_findings(probe: &Probe) -> Vec<Finding> {
         let paths = paths.iter().filter(|path| Some(*path) != named);
         let lines: Vec<_> = paths.map(|it| format!("See {} on {name}.", one_line(it))).collect();
         let finding = Finding::new(code, format!("server {name} {summary}"));
-        (!lines.is_empty()).then(|| finding.details(lines).with_remedy())
+        (!lines.is_empty()).then(|| finding.evidence_lines(lines).on_host(name))
     });
     findings.collect()
 }
@@ -74,7 +76,7 @@ pub(super) fn file_findings(probe: &Probe) -> Vec<Finding> {
 pub(super) fn quarantined(name: &str) -> Finding {
     let summary = format!("the state of server {name} differs from the other servers");
     Finding::new(Code::ServerQuarantined, summary)
-        .detail("It serves no reads and does not lead until it has repaired itself.")
+        .effect("It serves no reads and does not lead until it has repaired itself.")
 }
 
 /// Reports differences that no server repairs, because no state has a majority.
@@ -92,9 +94,10 @@ pub(super) fn undecided_finding(probes: &[Probe]) -> Option<Finding> {
         }
     });
     let finding = Finding::new(Code::ServerStateDiffers, summary)
-        .detail(format!("Found at {}. Reads depend on the server.", last.compared_at))
-        .details(lines);
-    (!names.is_empty()).then(|| finding.with_remedy())
+        .effect("Reads depend on the server.")
+        .evidence(format!("Found at {}.", last.compared_at))
+        .evidence_lines(lines);
+    (!names.is_empty()).then_some(finding)
 }
 
 fn seen_by_others(probes: &[Probe], name: &str) -> Option<Divergence> {

@@ -34,8 +34,7 @@ pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
         let count = details.len();
         details.truncate(MAX_LISTED);
         let summary = format!("{state} for {count} of {total} proxies without an agent");
-        let finding = Finding { details, ..Finding::new(code, summary) };
-        (count > 0).then(|| finding.detail("For the causes, run consul troubleshoot proxies."))
+        (count > 0).then(|| Finding::new(code, summary).evidence_lines(details))
     };
     let failing = report(Code::DataplaneFailing, "a fault is reported", failing);
     let unknown = report(Code::DataplaneUnchecked, "the status is unknown", unknown);

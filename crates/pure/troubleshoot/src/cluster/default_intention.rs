@@ -27,8 +27,7 @@ pub(super) fn finding(probes: &[Probe], pool: &PoolFacts) -> Option<Finding> {
         return None;
     }
     let summary = "the agents disagree about calls that match no intention";
-    let finding = Finding { details, ..Finding::new(Code::IntentionDefaultMismatch, summary) };
-    Some(finding.with_remedy())
+    Some(Finding::new(Code::IntentionDefaultMismatch, summary).evidence_lines(details))
 }
 
 #[cfg(test)]
@@ -53,7 +52,7 @@ mod tests {
         assert_eq!(finding(&servers[..2], &pool), None);
         pool.default_intentions = vec![("a".into(), "unset".into()), ("b".into(), "allow".into())];
         assert_eq!(finding(&servers[1..], &pool), None);
-        let details = finding(&servers, &pool).unwrap().details;
+        let details = finding(&servers, &pool).unwrap().evidence;
         let names = details.iter().filter_map(|line| Some(line.split_once(": ")?.1));
         assert_eq!(Vec::from_iter(names), ["s3", "b", "a"]);
     }

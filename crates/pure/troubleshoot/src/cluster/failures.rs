@@ -13,13 +13,12 @@ const AFTER_AGE: &str = " ago: ";
 pub fn finding(code: Code, summary: String, messages: &[(Duration, &str)]) -> Option<Finding> {
     let mut finding = Finding::new(code, summary);
     for (age, text) in messages.iter().take(MAX_QUOTED) {
-        finding.details.push(format!("Logged {}{AFTER_AGE}{text}", format_span(age.as_secs())));
+        finding.evidence.push(format!("Logged {}{AFTER_AGE}{text}", format_span(age.as_secs())));
     }
     if let more @ 1.. = messages.len().saturating_sub(MAX_QUOTED) {
-        finding.details.push(format!("Its log has {more} more."));
+        finding.evidence.push(format!("Its log has {more} more."));
     }
-    let remedy = finding.code.remedy();
-    (!messages.is_empty()).then(|| finding.detail(remedy))
+    (!messages.is_empty()).then_some(finding)
 }
 
 /// Returns `true` if a finding with the code `cause` explains the `failure`.
@@ -65,7 +64,7 @@ pub(super) fn drop_consequences(findings: &mut Vec<Finding>) {
                 && quoted.iter().all(|text| messages(other).contains(text))
         };
         match findings.iter_mut().find(is_alike) {
-            Some(first) => first.details.push(format!("Likewise, {}.", finding.summary)),
+            Some(first) => first.absorb("Likewise", &finding),
             None => findings.push(finding),
         }
     }
@@ -73,12 +72,19 @@ pub(super) fn drop_consequences(findings: &mut Vec<Finding>) {
 
 /// Returns the messages that [`finding`] has quoted.
 fn messages(finding: &Finding) -> Vec<&str> {
-    finding.details.iter().filter_map(|line| Some(line.split_once(AFTER_AGE)?.1)).collect()
+    finding.evidence.iter().filter_map(|line| Some(line.split_once(AFTER_AGE)?.1)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn full_connection_limit_is_broken_until_the_failure_ends() {
+        let messages = [(Duration::from_secs(30), "127.0.0.1 holds 200 HTTP connections")];
+        assert!(finding(Code::FailureConnections, String::new(), &messages).unwrap().is_broken());
+        assert_eq!(finding(Code::FailureConnections, String::new(), &[]), None);
+    }
 
     #[test]
     fn one_refused_join_is_one_finding() {
@@ -90,6 +96,6 @@ mod tests {
         let mut findings = found.to_vec();
         drop_consequences(&mut findings);
         assert_eq!(findings.len(), 2);
-        assert_eq!(findings[0].details.last().unwrap(), "Likewise, s2 refuses.");
+        assert_eq!(findings[0].evidence.last().unwrap(), "Likewise, s2 refuses.");
     }
 }

@@ -11,6 +11,9 @@ const MAX_VOTERS: usize = 12;
 /// Ordinary packet loss can explain fewer.
 const MIN_UDP_FAILURES: usize = 3;
 
+pub(super) const REPLACE_KEY: &str = "On the agent with the wrong key, set encrypt to the pool's \
+    key, delete serf/local.keyring in its data_dir, and restart it.";
+
 fn error<'a>(from: &'a Probe, to: &Probe) -> Option<&'a String> {
     from.report()?.unreachable_servers.get(&to.node_id)
 }
@@ -24,20 +27,20 @@ pub(super) fn is_blocked(from: &Probe, to: &Probe) -> bool {
 pub(super) fn link_finding(probes: &[Probe]) -> Option<Finding> {
     let mut names = BTreeSet::new();
     let mut lines = Vec::new();
-    let mut remedies = BTreeSet::new();
+    let mut remedy = None;
     for from in probes {
         for to in probes.iter().filter(|to| !to.is_unreachable()) {
             let (Some(cause), Some(address)) = (error(from, to), &to.address) else { continue };
             names.extend([&from.name, &to.name]);
             lines
                 .push(format!("{} cannot connect to {} at {address}: {cause}", from.name, to.name));
-            remedies.insert(connection_remedy(cause));
+            remedy.get_or_insert_with(|| connection_remedy(cause));
         }
     }
     let names = list_names(&Vec::from_iter(names));
     let summary = format!("the RPC connections between the servers {names} fail");
-    let lines = lines.into_iter().take(MAX_LISTED).chain(remedies.into_iter().map(str::to_owned));
-    Some(Finding::new(Code::ServerLink, summary).details(lines)).filter(|it| !it.details.is_empty())
+    lines.truncate(MAX_LISTED);
+    Some(Finding::new(Code::ServerLink, summary).evidence_lines(lines).fix(remedy?))
 }
 
 /// Returns the number of `working` voters that may fail, whichever they are, while one of the rest
@@ -88,8 +91,7 @@ pub(super) fn udp_finding(blocked: &[&str]) -> Option<Finding> {
     (!blocked.is_empty()).then(|| {
         let summary = format!("gossip with {names} works over TCP but not over UDP");
         Finding::new(Code::GossipUdpBlocked, summary)
-            .detail("Changes of membership arrive late, and events and keyring operations fail.")
-            .with_remedy()
+            .effect("Changes of membership arrive late, and events and keyring operations fail.")
     })
 }
 
@@ -111,17 +113,15 @@ pub(super) fn merge_key_findings(findings: &mut Vec<Finding>, facts: &ClusterFac
     let Some(mut finding) = all.first().cloned() else { return };
     let others = Vec::from_iter(members_with_other_key(facts));
     if others.is_empty() {
-        let more = all.iter().skip(1).take(MAX_LISTED);
-        finding.details.extend(more.map(|it| format!("Likewise, {}.", it.summary)));
+        for other in all.iter().skip(1).take(MAX_LISTED) {
+            finding.absorb("Likewise", other);
+        }
     } else {
         let names = list_names(&others);
-        finding.summary = format!("the gossip key of {names} differs from that of {}", facts.agent);
-        finding.details = vec![
-            "Each side takes the other for failed, which makes its services critical.".to_owned(),
-            "On the side with the wrong key, set encrypt to the pool's key, delete \
-             serf/local.keyring in the data_dir, and restart the agent."
-                .to_owned(),
-        ];
+        let summary = format!("the gossip key of {names} differs from that of {}", facts.agent);
+        finding = Finding::new(Code::GossipUndecryptable, summary)
+            .effect("Each side takes the other for failed, which makes its services critical.")
+            .fix(REPLACE_KEY);
     }
     findings.insert(0, finding);
 }

@@ -4,12 +4,11 @@
 
 pub use model::certificate::Validity;
 use model::{Timestamp, byte_size::ByteSize, certificate::MANUAL_NOTICE_SECONDS};
-use syntax::shell::quoted;
 
-use super::{error_cause::write_remedy, format_span, list_names, partition_flag};
+use super::{error_cause::write_remedy, format_span, list_names, network::REPLACE_KEY};
 use crate::{
     certificates::certificate_finding,
-    commands::{DNS_TOKEN_FLAGS, agent_token_command},
+    commands::{Command, Credential, Scope},
     report::{Code, Finding, Status},
 };
 
@@ -60,6 +59,8 @@ pub struct NodeFacts {
     pub open_files: Option<OpenFiles>,
     /// Seconds since `limits.request_limits` last rejected a request.
     pub rate_limited_ago: Option<u64>,
+    /// Its rates, each as `read_rate = 100`. Empty if the caller lacks `agent:read` on this node.
+    pub request_limits: Vec<String>,
     /// Addresses whose gossip could not be decrypted recently.
     pub undecryptable: Vec<String>,
     /// Validity of the active root of the mesh CA; reported only by the leader.
@@ -146,13 +147,13 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
     let NodeFacts { name, now, .. } = facts;
     let mut findings = Vec::from_iter(facts.write_failure.as_ref().map(|reason| {
         Finding::new(Code::ServerCannotWrite, format!("server {name} cannot write: {reason}"))
-            .detail("While it leads, no change of health reaches the catalog or the peers.")
-            .detail(write_remedy(reason))
+            .effect("While it leads, no change of health reaches the catalog or the peers.")
+            .fix(write_remedy(reason))
     }));
     findings.extend(facts.write_denial.as_ref().map(|error| {
         Finding::new(Code::DiskUnwritable, format!("{name} cannot write to its data_dir: {error}"))
-            .detail("It can save no registration, certificate or snapshot.")
-            .detail(write_remedy(error))
+            .effect("It can save no registration, certificate or snapshot.")
+            .fix(write_remedy(error))
     }));
     findings.extend(match &facts.disk {
         Some(Ok(disk)) => disk_finding(name, *disk),
@@ -165,21 +166,27 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
     findings.extend(facts.open_files.and_then(|files| open_files_finding(name, files)));
     if let Some(ago) = facts.rate_limited_ago.filter(|ago| *ago < RATE_LIMIT_SECONDS) {
         let summary = format!("{name} rejects requests over its rate limit, last {ago} s ago");
-        findings.push(Finding::new(Code::LimitsRequestRate, summary).with_remedy());
+        let rates = facts.request_limits.iter().map(|it| format!("It now has {it} per second."));
+        findings.push(Finding::new(Code::LimitsRequestRate, summary).evidence_lines(rates));
+    }
+    for finding in &mut findings {
+        finding.remedy.host.clone_from(name);
     }
     if !facts.undecryptable.is_empty() {
         let senders = list_names(&facts.undecryptable);
         let summary = format!("{name} could not decrypt recent gossip from {senders}");
-        findings.push(Finding::new(Code::GossipUndecryptable, summary).detail(
-            "If the sender is an agent, the two have different gossip keys. On the wrong one, set \
-             encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.",
-        ).detail("This finding ends 90 s after the last such message."));
+        findings.push(
+            Finding::new(Code::GossipUndecryptable, summary)
+                .evidence("If the sender is an agent, the two have different gossip keys.")
+                .evidence("This finding ends 90 s after the last such message.")
+                .fix(REPLACE_KEY),
+        );
     }
     if let Some(root) = facts.mesh_root {
         let remedy =
-            "Rotate it with consul connect ca set-config and a new private key or key type.";
+            "Rotate it with `consul connect ca set-config` and a new private key or key type.";
         let finding = certificate_finding("the root certificate of the mesh CA", root, *now, 0);
-        findings.extend(finding.map(|finding| finding.detail(remedy)));
+        findings.extend(finding.map(|finding| finding.fix(remedy)));
     }
     match &facts.configuration {
         Some(configuration) => findings.extend(configuration_findings(facts, configuration)),
@@ -209,8 +216,7 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
         if is_exhausted { (Status::Broken, "full") } else { (Status::Warning, "almost full") };
     Some(
         Finding::new(Code::DiskLow, format!("the disk of {name} is {extent}: {remainder}"))
-            .with_status(status)
-            .with_remedy(),
+            .with_status(status),
     )
 }
 
@@ -223,7 +229,7 @@ fn open_files_finding(name: &str, OpenFiles { used, limit }: OpenFiles) -> Optio
         return None;
     };
     let finding = Finding::new(Code::LimitsOpenFiles, format!("{name} {state}"));
-    Some(finding.with_status(status).with_remedy())
+    Some(finding.with_status(status))
 }
 
 fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Finding> {
@@ -233,55 +239,62 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     let min_notice = if facts.reloads_automatically { 0 } else { MANUAL_NOTICE_SECONDS };
     for (file, validity) in &facts.certificates {
         let subject = format!("the certificate of {name} in {file}");
-        let action = if now.0 < validity.not_before.0 { "Otherwise replace" } else { "Replace" };
-        let remedy = format!("{action} the file, then run consul reload on {name}.");
+        let action = if now.0 < validity.not_before.0 {
+            "If the clock is wrong, synchronize it with NTP. Otherwise replace"
+        } else {
+            "Replace"
+        };
+        let remedy = format!("{action} the file, then run `consul reload`.");
         let finding = certificate_finding(&subject, *validity, now, min_notice);
-        findings.extend(finding.map(|finding| finding.detail(remedy)));
+        findings.extend(finding.map(|finding| finding.fix(remedy)));
     }
     for it in &facts.certificate_defects {
         let summary = format!("the certificate of {name} in {} {}", it.file, it.defect);
         let code =
             if it.is_conclusive { Code::CertificateInvalid } else { Code::CertificateOtherCa };
-        let remedy = format!("First {} this command. Then run consul reload on {name}.", it.remedy);
-        findings.push(Finding::new(code, summary).detail(remedy).command(&it.command));
+        let remedy = format!("First {} this command. Then run `consul reload`.", it.remedy);
+        let mut finding = Finding::new(code, summary).fix(remedy);
+        finding.remedy.set_received(vec![it.command.clone()], Credential::Unknown);
+        findings.push(finding);
     }
     findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
     if facts.is_node_denied {
         let summary = format!("the agent token of {name} lacks node:write on {name}");
-        let finding = Finding::new(Code::AgentTokenDenied, summary)
-            .detail("Changes to its node, and the status of its proxies, reach no server.")
-            .detail(format!(
-                "Set acl.tokens.agent to a token with the node identity {name}:{}.",
-                node.datacenter
-            ));
-        findings.push(finding.details(super::sync::partition_advice(&node.partition)));
+        let identity = format!("{name}:{}", node.datacenter);
+        let mut remedy =
+            vec![format!("Set acl.tokens.agent to a token with the node identity {identity}.")];
+        remedy.extend(super::sync::partition_advice(&node.partition));
+        findings.push(
+            Finding::new(Code::AgentTokenDenied, summary)
+                .effect("Changes to its node, and the status of its proxies, reach no server.")
+                .fix(remedy.join(" ")),
+        );
     }
     if facts.is_dns_denied {
         let summary = format!("DNS on {name} finds no services: its token cannot read them");
-        let finding = Finding::new(Code::AgentTokenDns, summary).detail(format!(
-            "Create a token with the templated policy builtin/dns. On {name}, set it as \
-             acl.tokens.dns and run consul reload."
-        ));
+        let finding = Finding::new(Code::AgentTokenDns, summary).fix(
+            "Set acl.tokens.dns to a token with the templated policy builtin/dns, and run \
+             `consul reload`.",
+        );
         findings.push(offer_token(finding, node, "dns"));
     }
     findings.extend(exposure_findings(name, &facts.exposure));
-    findings
+    findings.into_iter().map(|finding| finding.on_host(name)).collect()
 }
 
 /// Adds the command that sets a new agent token, for the kinds that have standard permissions.
-fn offer_token(finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
-    let flags = match kind {
-        "dns" => DNS_TOKEN_FLAGS.to_owned(),
-        "agent" => {
-            let identity = quoted(&format!("{}:{}", node.name, node.datacenter));
-            format!("-description=Agent -node-identity={identity}")
-        }
+fn offer_token(mut finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
+    let scope = Scope::partition(&node.partition);
+    let command = match kind {
+        "dns" => Command::SetDnsToken(scope),
+        "agent" => Command::SetAgentToken { scope, node: &node.name, datacenter: &node.datacenter },
         _ => return finding,
     };
-    let flags = flags + &partition_flag(&node.partition);
-    let caveat = "Without acl.enable_token_persistence, a reload or a restart drops a token that \
-                  consul acl set-agent-token has set.";
-    finding.detail(caveat).command(agent_token_command(kind, &flags))
+    finding.remedy.text.push_str(
+        " A token from `consul acl set-agent-token` survives a reload or a restart only with \
+         acl.enable_token_persistence.",
+    );
+    finding.command(command)
 }
 
 fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Finding> {
@@ -302,10 +315,8 @@ fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Find
             format!("{subject} has expired or does not exist"),
         ),
     };
-    let finding = finding.detail(format!(
-        "Create a new token. On {name}, set it as acl.tokens.{kind} and run consul reload, or pass \
-         it to consul acl set-agent-token {kind}."
-    ));
+    let finding =
+        finding.fix(format!("Set acl.tokens.{kind} to a new token, and run `consul reload`."));
     // A token that still works may have more permissions than the standard ones.
     Some(if finding.is_broken() { offer_token(finding, node, kind) } else { finding })
 }
@@ -313,7 +324,7 @@ fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Find
 fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |code: Code, summary: String, effect: &str| {
-        findings.push(Finding::new(code, summary).detail(effect).with_remedy());
+        findings.push(Finding::new(code, summary).effect(effect));
     };
     if !exposure.denies_by_default && !exposure.api.is_empty() {
         let addresses = exposure.api.join(", ");

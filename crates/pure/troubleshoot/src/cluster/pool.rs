@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use syntax::shell::quote_arguments;
-
-use super::{MAX_LISTED, agents::Probe, list_names, partition_flag};
+use super::{MAX_LISTED, agents::Probe, list_names};
+use crate::commands::{Command, Scope};
 use crate::report::{Code, Finding, Status};
 
 /// The gossip pool as the asking agent sees it.
@@ -93,23 +92,22 @@ pub(super) fn findings(
     if let more @ 1.. = failed.len().saturating_sub(MAX_LISTED) {
         findings.push(
             Finding::new(Code::MemberFailed, format!("{more} more agents have failed"))
-                .detail("consul members -status=failed lists them."),
+                .fix("List them with `consul members -status=failed`."),
         );
     }
     if !pool.consul_servers.is_empty() {
         let names = list_names(&pool.consul_servers);
         findings.push(
             Finding::new(Code::VersionConsulServer, format!("Consul servers are alive: {names}"))
-                .detail(
+                .effect(
                     "They answer Consul's agents with outdated data, and accept deleted tokens.",
-                )
-                .with_remedy(),
+                ),
         );
     }
     if !pool.consul_clients.is_empty() {
         let summary =
             format!("unsupported Consul client agents: {}", list_names(&pool.consul_clients));
-        findings.push(Finding::new(Code::VersionConsulClient, summary).with_remedy());
+        findings.push(Finding::new(Code::VersionConsulClient, summary));
     }
     findings.extend(rule_findings(&pool.dependent_rules));
     if pool.is_filtered {
@@ -136,12 +134,11 @@ fn rule_findings(rules: &DependentRules) -> Vec<Finding> {
         let summary = "some intentions are enforced only if Consul's client agents deny by default";
         findings.push(
             Finding::new(Code::IntentionConsulAgent, summary)
-                .detail(format!(
+                .evidence(format!(
                     "Intentions: {}",
                     list_names(&Vec::from_iter(rules.nodes_by_rule.keys()))
                 ))
-                .detail(format!("Agents: {}", list_names(&Vec::from_iter(nodes))))
-                .with_remedy(),
+                .evidence(format!("Agents: {}", list_names(&Vec::from_iter(nodes)))),
         );
     }
     if let Some(cause) = &rules.error {
@@ -156,14 +153,18 @@ fn failed_member(member: &FailedMember, is_running: bool) -> Finding {
     let finding =
         Finding::new(Code::MemberFailed, format!("agent {name} does not respond to gossip"));
     if is_running {
-        return finding.detail("It is running. Allow TCP and UDP on its port 8301.");
+        return finding
+            .evidence("It is running.")
+            .fix("Allow TCP and UDP on its port 8301.")
+            .on_host(name);
     }
-    let partition = partition_flag(partition);
-    let name = quote_arguments(&[name]);
     finding
-        .detail("Its services are critical. If it has stopped, start it. If not, open TCP and UDP port 8301.")
-        .detail("If it is gone for good, remove it and its services with this command.")
-        .command(format!("consul force-leave{partition} {name}"))
+        .effect("Its services are critical.")
+        .fix(format!(
+            "Start {name} if it has stopped, and otherwise open TCP and UDP port 8301 there. \
+             Only if it is gone for good, remove it and its services with this command."
+        ))
+        .command(Command::ForceLeave { scope: Scope::partition(partition), node: name })
 }
 
 fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<Finding> {
@@ -174,23 +175,19 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
             _ => (Status::Broken, "They cannot read the agents that encrypt with that key."),
         };
         let summary = format!("a gossip key is missing on {}", list_names(&key.missing));
-        findings.push(
-            Finding::new(Code::GossipKeyMissing, summary)
-                .with_status(status)
-                .detail(effect)
-                .with_remedy(),
-        );
+        findings
+            .push(Finding::new(Code::GossipKeyMissing, summary).with_status(status).effect(effect));
     }
     if !survey.failing.is_empty() {
         let summary = format!("no gossip key is installed on {}", list_names(&survey.failing));
         findings.push(
             Finding::new(Code::GossipKeyMissing, summary)
-                .detail("Set encrypt to the pool's primary key there, and restart those agents."),
+                .fix("Set encrypt to the pool's primary key there, and restart those agents."),
         );
     }
     if let count @ 2.. = survey.keys.iter().filter(|key| key.primary > 0).count() {
         let summary = format!("the agents encrypt gossip with {count} different primary keys");
-        findings.push(Finding::new(Code::GossipPrimaryKey, summary).with_remedy());
+        findings.push(Finding::new(Code::GossipPrimaryKey, summary));
     }
     let silent: Vec<&String> = survey.silent.iter().filter(|name| !is_explained(name)).collect();
     if !silent.is_empty() {
@@ -198,7 +195,7 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
             format!("the gossip keys of {} are unknown: no response", list_names(&silent));
         findings.push(
             Finding::new(Code::GossipNotChecked, summary)
-                .detail("The query uses UDP. If this persists, allow UDP on their gossip port."),
+                .fix("The query uses UDP. If this persists, allow UDP on their gossip port."),
         );
     }
     findings

@@ -20,6 +20,10 @@ use crate::report::{Code, Finding, Status};
 /// on a healthy server.
 const MIN_LAG_SECONDS: u64 = 2;
 
+pub(super) const FORM_CLUSTER: &str = "Start as many servers as bootstrap_expect names, with the \
+    same value on all, and a retry_join that names another server. If they are standbys beside \
+    Consul's data, see `consul migrate status` instead.";
+
 /// The reported Raft configuration against which all servers are compared.
 #[derive(Clone, Copy)]
 struct Reference<'a> {
@@ -101,15 +105,14 @@ pub(super) fn assess(facts: &ClusterFacts) -> ClusterReport {
 
 pub(super) fn never_formed() -> Finding {
     Finding::new(Code::QuorumNoLeader, "no leader: the servers have not formed a cluster")
-        .detail("Start as many servers as bootstrap_expect names, with the same value on all.")
-        .detail("Each needs a retry_join that names another server.")
-        .detail("If they are standbys beside Consul's data, see `consul migrate status` instead.")
+        .fix(FORM_CLUSTER)
 }
 
 pub(super) fn no_servers(agent: &str) -> Finding {
-    Finding::new(Code::QuorumNoServers, format!("{agent} reaches no working server"))
-        .detail("Start the servers if they are down. Otherwise open their ports 8300 and 8301.")
-        .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
+    Finding::new(Code::QuorumNoServers, format!("{agent} reaches no working server")).fix(format!(
+        "Start the servers if they are down. Otherwise open their ports 8300 and 8301, and \
+             check retry_join, encrypt and tls on {agent}."
+    ))
 }
 
 fn assess_without_configuration(facts: &ClusterFacts, has_response: bool) -> ClusterReport {
@@ -121,7 +124,6 @@ fn assess_without_configuration(facts: &ClusterFacts, has_response: bool) -> Clu
         never_formed()
     } else {
         Finding::new(Code::QuorumNotChecked, "the quorum is unknown: no server described it")
-            .with_remedy()
     };
     let mut quorum = ClusterReport { findings: vec![finding], ..ClusterReport::default() };
     for probe in servers {
@@ -246,7 +248,9 @@ fn summarize(probe: &Probe, role: &str) -> ServerSummary {
         name: probe.name.clone(),
         address: probe.address.clone().unwrap_or_default(),
         role: role.to_owned(),
-        status: report.map_or(Status::Unknown, |report| Status::of(&report.findings)),
+        status: report.map_or(Status::Unknown, |report| {
+            Status::of(report.findings.iter().filter(|it| super::gaps::affects_status(it)))
+        }),
         release: report.map(|report| report.release.clone()).unwrap_or_default(),
         applied_index: probe.raft().map(|raft| raft.applied_index),
         backup_age_seconds: report.and_then(|report| report.backup_age_seconds),
@@ -266,9 +270,9 @@ fn server_findings(
     if !probe.is_unreachable() {
         findings.extend((problem.seconds >= MIN_LAG_SECONDS).then(|| lagging(server, problem)));
     } else if let Some(finding) = findings.first_mut() {
-        finding.details.push(format!("The leader reports: {}.", problem.reason));
+        finding.evidence.push(format!("The leader reports: {}.", problem.reason));
         let removal = problem.removal.iter().map(|when| format!("Autopilot removes it {when}."));
-        finding.details.extend(removal);
+        finding.evidence.extend(removal);
     }
     findings
 }
@@ -285,11 +289,12 @@ fn response_finding(facts: &ClusterFacts, probe: &Probe, is_heard: bool) -> Opti
             let (summary, remedy) = describe_unreachable(facts, probe, cause, is_heard);
             let status = if is_heard { Status::Unknown } else { Status::Broken };
             let finding = Finding::new(Code::ServerUnreachable, summary).with_status(status);
-            finding.detail(format!("Cause: {cause}")).detail(remedy)
+            finding.evidence(format!("Cause: {cause}")).fix(remedy)
         }
         Outcome::Unsupported => unchecked("it runs an older release")
-            .detail("Upgrade it to the release of the other servers."),
-        Outcome::Rejected(cause) => unchecked(cause),
+            .fix("Upgrade it to the release of the other servers.")
+            .on_host(name),
+        Outcome::Rejected(cause) => unchecked(cause).on_host(name),
     })
 }
 
@@ -342,16 +347,16 @@ fn running_but_unreachable(agent: &str, server: &RaftServer, cause: &str) -> Fin
     let RaftServer { name, address, .. } = server;
     let summary = format!("server {name} responds to gossip, but {agent} cannot reach {address}");
     Finding::new(Code::ServerUnreachable, summary)
-        .detail(format!("Cause: {cause}"))
-        .detail(connection_remedy(cause))
+        .evidence(format!("Cause: {cause}"))
+        .fix(connection_remedy(cause))
 }
 
 /// Like [`no_visible_leader`], for an agent that knows that the `blocked` servers run, but cannot
 /// connect to them.
 fn partitioned(agent: &str, blocked: &[&str]) -> Finding {
     Finding::new(Code::QuorumNoLeader, format!("{agent} reaches no leader"))
-        .detail(format!("These servers run, and may have a leader: {}.", list_names(blocked)))
-        .detail("Restore the connections as described below.")
+        .evidence(format!("These servers run, and may have a leader: {}.", list_names(blocked)))
+        .fix(format!("Restore the connections from {agent} to their RPC ports."))
 }
 
 fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
@@ -359,14 +364,14 @@ fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
     let name = &server.name;
     let span = format_span(*seconds);
     Finding::new(Code::ServerLagging, format!("server {name} lags behind the leader: {reason}"))
-        .detail(format!("It has been unhealthy for {span}, and lacks {missing_entries} entries."))
-        .detail("Stale reads from it are out of date.")
-        .with_remedy()
+        .evidence(format!("It has been unhealthy for {span}, and lacks {missing_entries} entries."))
+        .effect("Stale reads from it are out of date.")
+        .on_host(name)
 }
 
 fn lost_log(name: &str) -> Finding {
     Finding::new(Code::ServerNotInRaft, format!("server {name} has lost its Raft log and its vote"))
-        .detail("Only a leader can add it again.")
+        .fix("Restore the quorum first, because only a leader can add it again.")
 }
 
 /// Reports a second leader. Two leaders that list each other were merely asked during an election.
@@ -384,14 +389,14 @@ fn split_finding(probe: &Probe, reference: Reference<'_>) -> Option<Finding> {
         |view: &RaftView| list_names(&Vec::from_iter(view.servers.iter().map(|it| &it.name)));
     let summary = format!("{name} and {leader} lead separate clusters in one gossip pool");
     let finding = Finding::new(Code::QuorumSplit, summary)
-        .detail(format!(
+        .evidence(format!(
             "{leader} leads {}; {name} leads {}.",
             members(reference.view),
             members(view)
         ))
-        .detail("Client agents use either of them, and their data cannot be merged.");
+        .effect("Client agents use either of them, and their data cannot be merged.");
     // A sole voter that the other cluster still lists was restored from before that one grew.
-    Some(finding.detail(if view.servers.len() == 1 && lists(reference.view, &probe.node_id) {
+    Some(finding.fix(if view.servers.len() == 1 && lists(reference.view, &probe.node_id) {
         format!("{name} has an old copy of the data. Unless it rejoins by itself, {RESET_STEPS}.")
     } else {
         format!("Choose the cluster that you keep. For each server of the other, {RESET_STEPS}.")
@@ -403,8 +408,11 @@ fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
     let name = &probe.name;
     let summary = format!("server {name} is not in the Raft configuration of {leader}");
     Finding::new(Code::ServerNotInRaft, summary)
-        .detail(format!("A new server is added within seconds. If not, {leader} logs the reason."))
-        .detail(format!("It may hold writes that {leader} lacks, so run consul doctor there too."))
+        .evidence(format!("It may hold writes that {leader} lacks."))
+        .fix(format!(
+            "A new server is added within seconds. If not, read the reason in the log of \
+             {leader}, and run `consul doctor` on {name} too."
+        ))
 }
 
 /// Returns `true` for a server that runs, but disagrees with the asking agent about TLS.
@@ -416,8 +424,8 @@ fn fails_handshake(probe: &Probe) -> bool {
 /// whose leader this agent merely cannot reach.
 fn no_visible_leader(agent: &str) -> Finding {
     Finding::new(Code::QuorumNoLeader, format!("{agent} reaches no leader, and has TLS errors"))
-        .detail("The other servers may have a leader: run consul doctor on one of them.")
-        .detail("Correct the certificates as described below.")
+        .evidence("The other servers may have a leader.")
+        .fix("Correct the rejected certificates, and run `consul doctor` on another server.")
 }
 
 /// `emptied` are those of the `failing` voters that have lost their logs.
@@ -426,30 +434,29 @@ fn no_leader(voters: usize, failing: &[&str], emptied: &[&str]) -> Finding {
     let needed = voters / 2 + 1;
     let summary = format!("no leader: {working} of {voters} voters work, and {needed} are needed");
     let finding = Finding::new(Code::QuorumNoLeader, summary)
-        .detail("Writes fail, and so do reads that do not allow stale results.");
+        .effect("Writes fail, and so do reads that do not allow stale results.");
     if working >= needed {
-        return finding.detail(
+        return finding.fix(
             "The election does not finish. Check that the servers reach each other on port 8300, \
              and that their tls.internal_rpc settings match.",
         );
     }
     if voters.saturating_sub(emptied.len()) < needed {
         return finding
-            .detail(format!(
-                "The quorum is lost with the Raft logs of {}. If their latest raft directories \
-                 still exist, put them back, which loses nothing.",
-                list_names(emptied)
-            ))
-            .detail(
-                "Otherwise recover from the other servers, which hold the last copy: see consul \
-                 operator raft recover -help. Writes that had not reached them are lost.",
+            .evidence(format!("The quorum is lost with the Raft logs of {}.", list_names(emptied)))
+            .fix(
+                "If their latest raft directories still exist, put them back, which loses \
+                 nothing. Otherwise recover from the other servers, which hold the last copy: \
+                 see `consul operator raft recover -help`. Writes that had not reached them are \
+                 lost.",
             );
     }
     let down: Vec<&str> = failing.iter().copied().filter(|name| !emptied.contains(name)).collect();
-    finding.detail(format!("Restore the quorum by bringing back {}.", list_names(&down))).detail(
-        "If those servers are gone for good, see consul operator raft recover -help; recovery \
-         can lose writes.",
-    )
+    finding.fix(format!(
+        "Restore the quorum by bringing back {}. If those servers are gone for good, see \
+         `consul operator raft recover -help`; recovery can lose writes.",
+        list_names(&down)
+    ))
 }
 
 fn no_tolerance(voters: usize, failing: &[&str], blocked: &[&str]) -> Finding {
@@ -465,6 +472,6 @@ fn no_tolerance(voters: usize, failing: &[&str], blocked: &[&str]) -> Finding {
         _ => format!("Repair or replace {} before you restart a server.", list_names(failing)),
     };
     Finding::new(Code::QuorumNoTolerance, summary)
-        .detail("The cluster loses its quorum if one more voter fails.")
-        .detail(remedy)
+        .effect("The cluster loses its quorum if one more voter fails.")
+        .fix(remedy)
 }

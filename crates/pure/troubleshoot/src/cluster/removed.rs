@@ -12,14 +12,14 @@ use model::{
     member::{Member, MemberStatus},
 };
 use state::{Reader, Store, query::shared_ca::SharedCa};
-use syntax::shell::quoted;
 
 use super::{
     ClusterFacts, ClusterReport, MAX_LISTED,
     agents::{Outcome, Probe},
-    one_line, partition_flag,
+    one_line,
     pool::Keys,
 };
+use crate::commands::{Command, Scope};
 use crate::report::{Code, Finding, Status};
 
 /// The findings that gossip with another key causes at its receivers.
@@ -96,22 +96,23 @@ fn running(removal: &Removal, is_member: bool) -> Finding {
     let name = one_line(&removal.node);
     let time = whole_seconds(removal.removed_at);
     let summary = format!("{name} was removed at {time}, and is still running");
-    let mut finding = Finding::new(Code::HostRemoved, summary).with_remedy();
+    let advice = Code::HostRemoved.advice();
+    let mut finding = Finding::new(Code::HostRemoved, summary).fix(&advice);
     if is_member {
-        finding = finding.detail(
-            "It is still a member of the gossip pool. Once it is blocked, remove it again, and \
-             rotate the gossip key unless the servers manage it.",
-        );
+        finding = finding.evidence("It is still a member of the gossip pool.").fix(format!(
+            "{advice} Once it is blocked, remove it again, and rotate the gossip key unless the \
+             servers manage it."
+        ));
     } else {
-        finding = finding.detail(format!(
+        finding = finding.evidence(format!(
             "Gossip with an unknown key arrives from its address {}. If another host has that \
              address now, that host has the wrong key instead.",
             one_line(&removal.address)
         ));
     }
     if is_member || removal.kind != RemovalKind::Removed {
-        let flag = partition_flag(&removal.partition);
-        finding = finding.command(format!("consul cluster remove -force{flag} {}", quoted(&name)));
+        let scope = Scope::partition(&removal.partition);
+        finding = finding.command(Command::RemoveHost { scope, node: &name, force: true });
     }
     finding
 }
@@ -125,9 +126,9 @@ pub fn former_peers(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Ve
     let mut findings = Vec::new();
     for ca in SharedCa::read_all(&Reader::new(store)) {
         let (owner, remedy) = if ca.is_local {
-            ("this cluster's CA", "Rotate it with consul connect ca set-config.")
+            ("this cluster's CA", "Rotate it with `consul connect ca set-config`.")
         } else {
-            ("another peer's CA", "Have that peer rotate it with consul connect ca set-config.")
+            ("another peer's CA", "Have that peer rotate it with `consul connect ca set-config`.")
         };
         for peer in &ca.former {
             let tenancy = Tenancy::of_partition(&peer.partition);
@@ -138,10 +139,10 @@ pub fn former_peers(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Ve
             let summary =
                 format!("{}, a peer until {time}, has the key of {owner}", one_line(&peer.name));
             let finding = Finding::new(Code::PeeringFormerSharedCa, summary)
-                .detail(
+                .effect(
                     "Proxies refuse its datacenter, but it can issue certificates for any other.",
                 )
-                .detail(format!("{remedy} This finding ends when the old root is dropped."));
+                .fix(format!("{remedy} This finding ends when the old root is dropped."));
             findings.push(finding);
         }
     }

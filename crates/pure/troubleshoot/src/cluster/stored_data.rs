@@ -7,7 +7,7 @@ pub const GAUGE_CODES: [Code; 2] = [Code::SettingsOtherDatacenter, Code::Setting
 
 pub fn other_datacenter(node: &str, configured: &str, stored: &str) -> Finding {
     let summary = format!("{node} serves the data of datacenter {stored} as {configured}");
-    Finding::new(Code::SettingsOtherDatacenter, summary).detail(format!(
+    Finding::new(Code::SettingsOtherDatacenter, summary).on_host(node).fix(format!(
         "Restore its configuration, with datacenter = \"{stored}\". To keep the new name, delete \
          the file datacenter in its data_dir. Then restart it."
     ))
@@ -15,5 +15,5 @@ pub fn other_datacenter(node: &str, configured: &str, stored: &str) -> Finding {
 
 pub fn acls_disabled(node: &str) -> Finding {
     let summary = format!("the data of {node} has ACL tokens, but ACLs are disabled");
-    Finding::new(Code::SettingsAclsDisabled, summary).with_remedy()
+    Finding::new(Code::SettingsAclsDisabled, summary).on_host(node)
 }

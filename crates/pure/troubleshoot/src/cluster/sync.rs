@@ -2,7 +2,8 @@
 
 use syntax::shell::quoted;
 
-use super::{agents::Probe, list_names, partition_flag};
+use super::{agents::Probe, list_names};
+use crate::commands::tenancy_flag;
 use crate::report::{Code, Finding};
 
 /// A service or check whose write or removal the servers denied or rejected in the last sync.
@@ -33,17 +34,20 @@ pub fn finding(node: &str, rows: &[BlockedRow]) -> Option<Finding> {
     }
     let names: Vec<String> = rows.iter().map(|row| format!("{} {}", row.kind, row.id)).collect();
     let summary = format!("{node} cannot sync {} to the catalog", list_names(&names));
-    let mut finding = Finding::new(Code::SyncBlocked, summary);
+    let mut finding = Finding::new(Code::SyncBlocked, summary).on_host(node);
     for (name, row) in names.iter().zip(rows) {
         let effect = match row.effect {
             Effect::Outdated => "",
             Effect::Withdrawn => " After a failed check, the instance is out of the catalog.",
             Effect::FalselyHealthy => {
-                " A check has failed, but the catalog may still say passing; set acl.tokens.agent \
-                 to a token with node:write on this node."
+                finding.remedy.text = format!(
+                    "Set acl.tokens.agent to a token with node:write on {node}, and register \
+                     the instance again with a valid token."
+                );
+                " A check has failed, but the catalog may still say passing."
             }
         };
-        finding.details.push(format!("{name}: {}.{effect}", row.reason));
+        finding.evidence.push(format!("{name}: {}.{effect}", row.reason));
     }
     Some(finding)
 }
@@ -54,13 +58,13 @@ pub fn stale_health<T: AsRef<str>>(nodes: &[T]) -> Option<Finding> {
     (!nodes.is_empty()).then(|| {
         let summary = format!("the health of {names} is stale: the agent is alive but cannot sync");
         Finding::new(Code::HealthStale, summary)
-            .detail("A failed instance there can still appear healthy, and get calls.")
-            .detail("consul doctor, in the cluster of that node, gives the cause.")
+            .effect("A failed instance there can still appear healthy, and get calls.")
+            .fix(format!("For the cause, run `consul doctor` on {names}."))
     })
 }
 
 /// Reports the `stale` agents, which cannot update their health in the catalog. If a finding
-/// already names an agent's cause, that finding gets a detail instead.
+/// already names an agent's cause, that finding gets a line of evidence instead.
 pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], agents: &[Probe]) {
     let causes = [
         Code::AgentDisconnected,
@@ -82,20 +86,17 @@ pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], ag
             continue;
         };
         if let Some(finding) = findings.iter_mut().find(|it| it.summary == cause.summary) {
-            finding.details.push("Until then, its health in the catalog is marked stale.".into());
+            finding.evidence.push("Its health in the catalog is marked stale.".into());
         } else if cause.code == Code::FailureSync {
             unexplained.push(name);
         }
     }
-    if let Some(mut finding) = stale_health(&unexplained) {
-        finding.details.pop();
-        findings.push(finding.detail("If no other finding explains it, run consul doctor there."));
-    }
+    findings.extend(stale_health(&unexplained));
 }
 
 /// Returns advice on creating an agent token in `partition`, or `None` for the default partition.
 pub fn partition_advice(partition: &str) -> Option<String> {
-    let flag = partition_flag(partition);
+    let flag = tenancy_flag("partition=", partition);
     let name = quoted(partition);
     (!matches!(partition, "" | model::tenancy::DEFAULT)).then(|| {
         format!(
@@ -121,7 +122,7 @@ mod tests {
         };
         let finding = finding("c1", &Vec::from_iter((0..12).map(row))).unwrap();
         assert!(finding.is_broken());
-        assert_eq!(finding.details[11], "service web11: register again.");
+        assert_eq!(finding.evidence[11], "service web11: register again.");
     }
 
     #[test]
@@ -130,7 +131,7 @@ mod tests {
             let configuration = Some(Configuration { is_node_denied: true, ..Default::default() });
             let node =
                 NodeFacts { partition: partition.into(), configuration, ..Default::default() };
-            findings(&node)[0].details.concat()
+            findings(&node)[0].details().concat()
         };
         assert!(!details("default").contains("partition"));
         let text = details("finance");

@@ -14,6 +14,7 @@ use super::{
     pool::{FailedMember, KeySpread, KeySurvey, Keys},
     *,
 };
+use crate::commands::Command;
 use crate::report::{Code, Status};
 
 const NOW_MS: i64 = 1_800_000_000_000;
@@ -150,13 +151,13 @@ fn server_without_a_report_is_never_ok() {
 fn lost_quorum_names_the_missing_voters() {
     let mut facts = cluster(3);
     depose_leader(&mut facts);
-    assert!(diagnose(&facts).findings[0].details[1].starts_with("The election"));
+    assert!(diagnose(&facts).findings[0].remedy.text.starts_with("The election"));
     set_unreachable(&mut facts, 0);
     set_unreachable(&mut facts, 1);
     let report = diagnose(&facts);
     assert_eq!((report.leader, report.failure_tolerance), (None, None));
     assert_eq!(report.findings[0].summary, "no leader: 1 of 3 voters work, and 2 are needed");
-    assert!(report.findings[0].details[1].contains("s1, s2"));
+    assert!(report.findings[0].remedy.text.contains("s1, s2"));
 }
 
 #[test]
@@ -185,7 +186,7 @@ fn running_server_is_never_to_be_forced_out() {
     let mut facts = cluster(3);
     facts.pool.failed = failed("s2");
     assert_eq!(outline(&facts), ["WARNING member.failed"]);
-    assert!(diagnose(&facts).findings[0].commands.is_empty());
+    assert!(diagnose(&facts).findings[0].remedy.commands().is_empty());
 }
 
 #[test]
@@ -193,12 +194,13 @@ fn commands_of_other_agents_are_not_offered() {
     let mut facts = cluster(3);
     for index in 0..2 {
         report(&mut facts, index).findings =
-            vec![Finding::new(Code::AgentTokenRejected, "").command("fix")];
+            vec![Finding::new(Code::AgentTokenRejected, "").command(Command::Members)];
     }
     let findings = diagnose(&facts).findings;
-    assert_eq!(findings[0].commands, ["fix"]);
-    assert!(findings[1].commands.is_empty());
-    assert!(findings[1].details[0].ends_with("run consul doctor on s2."));
+    assert_eq!(findings[0].remedy.commands(), ["consul members"]);
+    assert_eq!(findings[0].remedy.host, "s1");
+    assert!(findings[1].remedy.commands().is_empty());
+    assert!(findings[1].remedy.text.ends_with("run `consul doctor` on s2."));
 }
 
 #[test]
@@ -279,10 +281,10 @@ fn slow_response_is_not_clock_skew() {
 fn version_skew_lists_the_agents_of_each_version() {
     let mut facts = cluster(3);
     raft(&mut facts, 1).max_apply_version = 5;
-    let details = diagnose(&facts).findings.remove(0).details;
+    let details = diagnose(&facts).findings.remove(0).evidence;
     assert_eq!(details[..2], ["apply version 5: s2", "apply version 6: s1, s3"]);
     report(&mut facts, 2).release = "0.2.0".into();
-    assert_eq!(diagnose(&facts).findings[0].details[..2], ["0.1.0: s1, s2", "0.2.0: s3"]);
+    assert_eq!(diagnose(&facts).findings[0].evidence[..2], ["0.1.0: s1, s2", "0.2.0: s3"]);
 }
 
 #[test]
@@ -292,7 +294,7 @@ fn different_acl_settings_are_reported_if_the_caller_may_read_them() {
     assert_eq!(diagnose(&facts).findings, []);
     report(&mut facts, 2).acl_settings = Some("allow".into());
     assert_eq!(outline(&facts), ["WARNING acl.mismatch"]);
-    assert_eq!(diagnose(&facts).findings[0].details[..2], ["allow: s3", "deny: s1, s2"]);
+    assert_eq!(diagnose(&facts).findings[0].evidence[..2], ["allow: s3", "deny: s1, s2"]);
 }
 
 #[test]
@@ -329,7 +331,7 @@ fn failed_members_are_limited_and_their_names_are_quoted() {
     facts.pool.failed = vec![FailedMember { name: "-a; b".into(), partition: "hr".into() }; 500];
     let findings = diagnose(&facts).findings;
     assert_eq!(findings.len(), MAX_LISTED + 1);
-    assert_eq!(findings[0].commands, ["consul force-leave -partition=hr -- '-a; b'"]);
+    assert_eq!(findings[0].remedy.commands(), ["consul force-leave -partition=hr -- '-a; b'"]);
     assert_eq!(findings[MAX_LISTED].summary, "490 more agents have failed");
 }
 
@@ -352,7 +354,7 @@ fn expiring_tokens_exclude_logins_and_reveal_no_secret() {
     let due = [token("later", Some(20), ""), token("sooner", Some(13), "")];
     let finding = tokens::finding(exempt.iter().chain(&due), hour(10)).unwrap();
     assert_eq!(finding.summary, "2 ACL tokens expire soon, the first in 3 hours");
-    assert!(finding.details[0].contains("sooner") && finding.details[1].contains("later"));
+    assert!(finding.evidence[0].contains("sooner") && finding.evidence[1].contains("later"));
     assert!(!format!("{finding:?}").contains("hunter2"));
 }
 
@@ -414,7 +416,12 @@ fn reports_of_client_agents_are_grouped_and_offer_no_command() {
     for number in 0..1_000 {
         let name = format!("c{number}");
         let findings = vec![
-            Finding::new(Code::DiskLow, "s1 is\nfull").with_status(Status::Broken).command("false"),
+            Finding::new(Code::DiskLow, "s1 is\nfull")
+                .with_status(Status::Broken)
+                .command(Command::Members)
+                .effect("a\nb")
+                .fix("c\nd")
+                .on_host("s1"),
         ];
         let clock_ms = if number == 7 { NOW_MS + 30_000 } else { NOW_MS };
         let report =
@@ -425,8 +432,10 @@ fn reports_of_client_agents_are_grouped_and_offer_no_command() {
     }
     let findings = diagnose(&facts).findings;
     assert_eq!((findings.len(), &*findings[0].summary), (4, "c0: s1 is full"));
-    assert!(findings.iter().all(|finding| finding.commands.is_empty()));
-    assert!(findings[2].details.concat().ends_with("and 987 more."));
+    assert!(findings.iter().all(|finding| finding.remedy.commands().is_empty()));
+    assert_eq!((&*findings[0].effect, &*findings[0].remedy.host), ("a b", ""));
+    assert!(findings[0].remedy.text.starts_with("c d"));
+    assert!(findings[2].evidence.concat().ends_with("and 987 more."));
     assert!(findings[3].summary.starts_with("the clock of c7 is 30 s ahead"));
 }
 
@@ -440,7 +449,7 @@ fn refused_token_has_only_its_own_remedy() {
     let mut own = unverified("c1", Outage::NoServers);
     errors.explain(&mut own, false);
     for finding in [own.findings.remove(0), errors.disconnected("c1").unwrap()] {
-        let text = finding.details.concat();
+        let text = finding.details().concat();
         assert!(text.contains("acl.tokens.agent."), "{text}");
         assert!(["Start the", "TLS", "10.0."].iter().all(|part| !text.contains(part)), "{text}");
     }
@@ -480,7 +489,7 @@ fn set_comparison(facts: &mut ClusterFacts, position: usize, index: u64, states:
 
 fn first_finding(facts: &ClusterFacts) -> String {
     let finding = diagnose(facts).findings.remove(0);
-    format!("{} {}", finding.summary, finding.details.join(" "))
+    format!("{} {}", finding.summary, finding.details().join(" "))
 }
 
 #[test]

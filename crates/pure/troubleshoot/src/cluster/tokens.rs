@@ -40,5 +40,5 @@ pub fn finding<'a>(tokens: impl IntoIterator<Item = &'a Token>, now: Timestamp) 
         let span = format_span(*remaining);
         format!("Accessor ID {accessor_id} ({description:?}) in {partition}/{namespace}: in {span}")
     });
-    Some(Finding::new(Code::TokenExpiring, summary).details(lines).with_remedy())
+    Some(Finding::new(Code::TokenExpiring, summary).evidence_lines(lines))
 }

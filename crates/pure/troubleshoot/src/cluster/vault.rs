@@ -17,7 +17,7 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
     let mut finding = match &vault.error {
         None if !vault.is_checked => {
             let summary = format!("the leader has yet to check Vault at {}", vault.address);
-            return Some(Finding::new(Code::CaUnchecked, summary).with_remedy());
+            return Some(Finding::new(Code::CaUnchecked, summary));
         }
         None if vault.root_problem.is_some() => {
             Finding::new(Code::CaAtRisk, "the mesh CA signs, but its root in Vault has a problem")
@@ -25,34 +25,34 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
         None => {
             let finding =
                 Finding::new(Code::CaAtRisk, "the mesh CA's Vault token cannot be renewed");
-            return Some(finding.detail(expiry("It", token?)).detail(
-                "Set a periodic token or an auth method with consul connect ca set-config.",
+            return Some(finding.evidence(expiry("It", token?)).fix(
+                "Set a periodic token or an auth method with `consul connect ca set-config`.",
             ));
         }
         Some(error) if vault.can_sign => {
-            Finding::new(Code::CaAtRisk, "the mesh CA signs, but a renewal fails").detail(error)
+            Finding::new(Code::CaAtRisk, "the mesh CA signs, but a renewal fails").evidence(error)
         }
         Some(error) => {
-            Finding::new(Code::CaCannotSign, "the mesh CA cannot sign certificates").detail(error)
+            Finding::new(Code::CaCannotSign, "the mesh CA cannot sign certificates").evidence(error)
         }
     };
     finding
-        .details
+        .evidence
         .extend(vault.root_problem.clone().filter(|it| Some(it) != vault.error.as_ref()));
     let Some(intermediate) = vault.intermediate_expires else {
         return Some(
-            finding.detail("The CA is not initialized, so no proxy or peering can start."),
+            finding.effect("The CA is not initialized, so no proxy or peering can start."),
         );
     };
     if !vault.can_sign {
-        finding.details.push(leaf_outlook(vault, now));
-        finding.details.push(match vault.peering_certificate_expires {
+        finding.effect = leaf_outlook(vault, now);
+        finding.evidence.push(match vault.peering_certificate_expires {
             Some(at) => expiry("The certificate with which the servers accept peers", at),
             None => "The servers have no certificate with which to accept peers.".to_owned(),
         });
     }
-    finding.details.extend(token.map(|at| expiry("The Vault token", at)));
-    Some(finding.detail(expiry("The intermediate certificate", intermediate)))
+    finding.evidence.extend(token.map(|at| expiry("The Vault token", at)));
+    Some(finding.evidence(expiry("The intermediate certificate", intermediate)))
 }
 
 /// Estimates how long the existing leaf certificates stay valid.
@@ -70,7 +70,7 @@ fn leaf_outlook(vault: &VaultStatus, now: Timestamp) -> String {
     };
     format!(
         "New proxies may get no certificate. Those of running proxies {outlook}, counted from the \
-         first failure that this leader saw; consul troubleshoot proxies lists each expiry."
+         first failure that this leader saw; `consul troubleshoot proxies` lists each expiry."
     )
 }
 
@@ -104,9 +104,9 @@ mod tests {
             (41, "have expired", "expired on"),
         ] {
             let found = finding(&sealed, hour(now)).unwrap();
-            assert!(found.is_broken() && found.details[0] == "Vault is sealed");
-            assert!(found.details[1].contains(leaves), "{found:?}");
-            assert!(found.details[2].contains(peering), "{found:?}");
+            assert!(found.is_broken() && found.evidence[0] == "Vault is sealed");
+            assert!(found.effect.contains(leaves), "{found:?}");
+            assert!(found.evidence[1].contains(peering), "{found:?}");
         }
     }
 
@@ -121,6 +121,6 @@ mod tests {
         assert_eq!(code(VaultStatus { error: Some("denied".into()), ..working() }), Code::CaAtRisk);
         assert_eq!(code(VaultStatus::default()), "ca.unchecked");
         let replaced = VaultStatus { root_problem: Some("new issuer".into()), ..working() };
-        assert_eq!(finding(&replaced, hour(0)).unwrap().details[0], "new issuer");
+        assert_eq!(finding(&replaced, hour(0)).unwrap().evidence[0], "new issuer");
     }
 }

@@ -16,12 +16,13 @@ pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
     };
     let skew = Finding::new(Code::VersionSkew, "the agents run different releases");
     if let Some(skew) = compare(skew, probes, release) {
-        return Some(skew.detail("Finish the upgrade: first the servers, then the client agents."));
+        return Some(skew.fix("Finish the upgrade: first the servers, then the client agents."));
     }
     let limit = |probe: &Probe| Some(format!("apply version {}", probe.raft()?.max_apply_version));
     let skew = Finding::new(Code::VersionSkew, "the servers support different apply versions");
-    let remedy = "New features stay off until raft_max_apply_version is removed on all servers.";
-    Some(compare(skew, probes, limit)?.detail(remedy))
+    let skew =
+        skew.effect("New features stay off.").fix("Remove raft_max_apply_version on all servers.");
+    compare(skew, probes, limit)
 }
 
 /// Reports agents whose ACL settings differ. Each applies its own default policy, so a client can
@@ -29,7 +30,7 @@ pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
 pub(super) fn acl_finding(probes: &[Probe]) -> Option<Finding> {
     let finding = Finding::new(Code::AclMismatch, "the agents have different ACL settings");
     let finding = compare(finding, probes, |probe| probe.report()?.acl_settings.clone())?;
-    Some(finding.detail("One agent can allow a request that another denies.").with_remedy())
+    Some(finding.effect("One agent can allow a request that another denies."))
 }
 
 /// Lists the agents by their `value`. Returns `None` if they agree.
@@ -43,5 +44,5 @@ fn compare(
         groups.entry(key).or_default().push(&probe.name);
     }
     let lines = groups.iter().map(|(key, names)| format!("{key}: {}", list_names(names)));
-    (groups.len() > 1).then(|| base.details(lines))
+    (groups.len() > 1).then(|| base.evidence_lines(lines))
 }

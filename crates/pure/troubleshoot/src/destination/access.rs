@@ -12,10 +12,7 @@ use state::{Reader, query::IntentionsTo};
 use syntax::spelling::closest;
 
 use super::facts::{Access, Verdict};
-use crate::{
-    authorization::{self, Effect},
-    groups,
-};
+use crate::{authorization, groups};
 
 /// Maximum number of near misses, and of L7 permissions, that are listed.
 const MAX_LINES: usize = 8;
@@ -46,6 +43,22 @@ pub(crate) fn is_forbidden(reader: &Reader<'_>, source: &Caller, destination: &S
     !evaluate(&store, source, destination, DefaultPolicy::Explicit(false)).verdict.admits()
 }
 
+/// Returns `true` if an intention names `source`, and denies all of its calls.
+pub(crate) fn is_denied_by_name(
+    reader: &Reader<'_>,
+    source: &Caller,
+    destination: &Service,
+) -> bool {
+    let store = Reader::new(reader.store());
+    evaluate(&store, source, destination, DefaultPolicy::Explicit(false)).denies_by_name()
+}
+
+impl Access {
+    pub(super) const fn denies_by_name(&self) -> bool {
+        matches!(self.verdict, Verdict::Denied) && !self.is_wildcard_denial
+    }
+}
+
 fn evaluate(
     reader: &Reader<'_>,
     source: &Caller,
@@ -55,21 +68,19 @@ fn evaluate(
     let all = rules_for(reader, destination);
     let allows_by_default = decide(&[], source, default).allowed;
     let rule = all.iter().find(|rule| rule.matches_caller(source));
-    let effect = authorization::Verdict::of(rule).effect(allows_by_default);
+    let verdict = Verdict::under_policy(authorization::Verdict::of(rule), allows_by_default);
     let Some(rule) = rule else {
-        let (verdict, evidence) = match effect {
-            Some(Effect::Allow) => (Verdict::AllowedByDefault, Vec::new()),
-            _ => (Verdict::DeniedByDefault, near_misses(reader, source, destination)),
+        let evidence =
+            if verdict.admits() { Vec::new() } else { near_misses(reader, source, destination) };
+        return Access {
+            verdict,
+            needs_jwt: false,
+            is_wildcard_denial: false,
+            group: None,
+            evidence,
         };
-        return Access { verdict, needs_jwt: false, group: None, evidence };
     };
     let permissions = &rule.source.permissions;
-    let verdict = match effect {
-        Some(Effect::Allow) => Verdict::Allowed,
-        Some(Effect::L7) => Verdict::PerRequest,
-        _ if permissions.is_empty() => Verdict::Denied,
-        _ => Verdict::NoRequestAllowed,
-    };
     let mut evidence = vec![format!("Intention: {rule}")];
     if &*rule.source.description == DERIVED_DENIAL {
         evidence.push(format!("{DERIVED_DENIAL}."));
@@ -92,7 +103,8 @@ fn evaluate(
     }
     let needs_jwt = verdict == Verdict::PerRequest && authorization::needs_jwt(rule);
     let group = groups::of_source(reader, &rule.tenancy, &rule.destination, &rule.source);
-    Access { verdict, needs_jwt, group, evidence }
+    let is_wildcard_denial = !verdict.admits() && rule.source.name.is_wildcard();
+    Access { verdict, needs_jwt, is_wildcard_denial, group, evidence }
 }
 
 fn near_misses(reader: &Reader<'_>, source: &Caller, destination: &Service) -> Vec<String> {

@@ -117,6 +117,11 @@ impl Clue {
             Reason::ConnectionLimit => {
                 Some(config.number(Setting::MaxConnections, |it| it.max_inbound_connections))
             }
+            // The same setting limits the sidecar's connections to its application.
+            Reason::UpstreamLimit => {
+                Some(config.number(Setting::MaxConnections, |it| it.max_inbound_connections))
+                    .filter(|it| it.number.is_some())
+            }
             Reason::RateLimited | Reason::Extension | Reason::Other => config.extensions(),
             Reason::ConnectFailed => config.address(),
             _ => None,

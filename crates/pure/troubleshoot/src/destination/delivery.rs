@@ -6,16 +6,10 @@ use model::{
     PeerName, Str,
     intention::{Caller, Service},
 };
-use state::{
-    Reader,
-    query::{LeaderView, PeeringGet},
-};
+use state::{Reader, query::LeaderView};
 
 use super::{facts::Target, gather::DestinationQuery, wording::Subject};
-use crate::{
-    report::{Code, Finding, Status},
-    tunnels,
-};
+use crate::report::{Code, Finding, Status};
 
 impl DestinationQuery {
     pub(super) fn for_any_caller(peer: &PeerName, destination: Service, datacenter: &Str) -> Self {
@@ -46,27 +40,9 @@ pub(crate) fn delivery_findings(
         return Vec::new();
     }
     let DestinationQuery { source, destination, .. } = query;
-    let tunnel = missing_tunnel(reader, leader, &destination, peer);
     let subject = Subject { source, destination, peer: PeerName::local() };
     let mut findings = facts.findings(&subject);
     // Drop `intention.unreadable`, which always appears because `read_paths` reads no intentions.
     findings.retain(|it| it.status != Status::Ok && it.code != Code::IntentionUnreadable);
-    findings.extend(tunnel);
     findings
-}
-
-/// Reports that this cluster is a site which `peer` cannot call. The finding names no gateway,
-/// because the token may not read their nodes.
-fn missing_tunnel(
-    reader: &Reader<'_>,
-    leader: &dyn LeaderView,
-    destination: &Service,
-    peer: &PeerName,
-) -> Option<Finding> {
-    let query = PeeringGet { partition: destination.tenancy.partition.clone(), name: peer.clone() };
-    let row = reader.query_unfiltered(&query).filter(|row| row.dials_tunnel())?;
-    let row = leader.with_live_state(&row);
-    let summary = state::tunnels::summary(&Reader::new(reader.store()), leader, &row)?;
-    let finding = tunnels::finding(peer, &summary, leader.now()).filter(Finding::is_broken)?;
-    Some(Finding::new(finding.code, finding.summary))
 }

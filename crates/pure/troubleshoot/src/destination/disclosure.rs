@@ -135,6 +135,7 @@ impl Facts {
             access: (target.access.as_ref()).map(|access| Access {
                 verdict: access.verdict,
                 needs_jwt: access.needs_jwt,
+                is_wildcard_denial: access.is_wildcard_denial,
                 group: None,
                 evidence: Vec::new(),
             }),

@@ -11,7 +11,7 @@ use state::{Reader, query::LeaderView};
 
 use super::{
     clues::Clue,
-    facts::{Facts, Target},
+    facts::{Access, Facts, Target},
     observations::{Observation, Observations},
     proxies::{PathKind, Proxies, Proxy},
     reachability::{GatewayDials, Reachability},
@@ -44,6 +44,11 @@ impl Facts {
     /// Returns `true` if the intentions deny every call of the source to one of the targets.
     pub(crate) fn forbids_source(&self) -> bool {
         self.targets.iter().any(|target| target.access.is_some() && !target.admits_source())
+    }
+
+    /// Returns `true` if an intention of one of the targets names the source, and denies it.
+    pub(crate) fn denies_source_by_name(&self) -> bool {
+        self.targets.iter().filter_map(|it| it.access.as_ref()).any(Access::denies_by_name)
     }
 
     /// Returns the facts with `elapsed` added to the age of each call and error.

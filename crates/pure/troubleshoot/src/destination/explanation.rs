@@ -3,16 +3,19 @@
 use model::{
     QualifiedName,
     mesh::traffic::{FlowState, Reason},
+    tenancy::DEFAULT,
 };
-use syntax::shell::quoted;
 
 use super::{
     clues::{Clue, Origin, Setting},
-    facts::Facts,
+    facts::{Facts, Verdict},
     proxies::PathKind,
     wording::{AT_NODE, AT_NODE_ADVICE, Subject, qualified, service_name},
 };
-use crate::{commands::tenancy_flag, report::Finding};
+use crate::{
+    commands::{Command, Scope},
+    report::{Code, Finding},
+};
 
 impl Facts {
     /// Explains the failures for `reason` in the flow at `index` in [`Self::flows`]. The finding's
@@ -50,21 +53,31 @@ impl Facts {
         let lacks_jwt = reason == Reason::Denied && access.is_some_and(|it| it.needs_jwt);
         let reason = if lacks_jwt { Reason::JwtRejected } else { reason };
         let mut finding = hop.failure(reason, (&proxy, &next), error);
+        // Envoy's TCP listeners, and the proxies of release 0.5.0, report a removed host as denied.
+        let is_allowed = access
+            .is_some_and(|it| matches!(it.verdict, Verdict::Allowed | Verdict::AllowedByDefault));
+        if reason == Reason::Denied && is_allowed {
+            finding.summary =
+                format!("{proxy} denies the calls, although the intentions allow them");
+            finding = finding
+                .evidence("The caller's host was removed, or the calls preceded the intention.")
+                .fix("Repeat the call. If the caller's host was removed, stop the caller.");
+        }
         // A reset, an invalid request or an unclassified failure has several likely causes besides
-        // the setting, so the setting then goes in the details and not in the summary.
+        // the setting, so the setting then goes in the evidence and not in the summary.
         let is_cause = !matches!(reason, Reason::Reset | Reason::Other | Reason::InvalidRequest);
         match (clue.setting, describe_setting(&clue, &service)) {
             (Setting::GatewayTls, _) if reason != Reason::Tls => {
                 let tls = hop.failure(Reason::Tls, (&proxy, &next), None);
-                finding = Finding { details: finding.details, ..tls };
+                finding = Finding { code: tls.code, summary: tls.summary, ..finding };
             }
             (Setting::NodeAddress, _) => finding.summary += &format!(": it {AT_NODE}"),
             (_, Some(setting)) if is_cause => finding.summary += &format!(": {setting}"),
-            (_, setting) => finding.details.extend(setting.map(|it| format!("{it}."))),
+            (_, setting) => finding.evidence.extend(setting.map(|it| format!("{it}."))),
         }
-        finding.details.extend(clue.evidence.clone());
+        finding.evidence.extend(clue.evidence.clone());
         if matches!(reason, Reason::Denied | Reason::JwtRejected) {
-            finding.details.extend(access.into_iter().flat_map(|it| it.evidence.clone()));
+            finding.evidence.extend(access.into_iter().flat_map(|it| it.evidence.clone()));
         }
         let listed = self.observations.listed.iter();
         let mut others = listed.filter(|it| it.kind == seen.kind && it.flow.key.source.is_some());
@@ -76,41 +89,48 @@ impl Facts {
                     && (seen.flow.key.source.is_some() || it.node != seen.node)
             })
         {
-            let line =
-                "Other instances succeed. Restart this one, or take it out with `consul maint`.";
-            finding = finding.detail(line);
+            finding = finding.evidence("Other instances succeed.");
         }
-        finding = match advise(reason, seen.kind, clue.setting, self.reachability.is_proven()) {
-            _ if is_identified => finding,
-            Some(advice) => finding.detail(advice),
-            None => finding.with_remedy(),
-        };
-        finding.details.extend(self.pointer_to_details(subject));
-        finding.commands.extend(self.read_command(reason, clue.origin, name));
-        Some(finding.actor(&*subject.peer))
+        if finding.remedy.text.is_empty() {
+            let advice = advise(reason, seen.kind, clue.setting, self.reachability.is_proven());
+            let advice = advice.map(str::to_owned).or_else(|| hop.remedy(reason, error));
+            finding.remedy.text = advice.unwrap_or_else(|| finding.code.advice());
+        }
+        finding.evidence.extend(self.pointer_to_details(subject));
+        let is_at_application = matches!(
+            finding.code,
+            Code::InboundConnect
+                | Code::InboundReset
+                | Code::InboundSlow
+                | Code::InboundStalled
+                | Code::InboundApplication
+        );
+        if let Some(command) = self.read_command(reason, clue.origin, name) {
+            finding.remedy.push(command);
+        } else if reason == Reason::FileLimit
+            || (is_at_application && seen.kind == PathKind::Sidecar)
+        {
+            finding = finding.on_host(&*seen.node);
+        }
+        Some(finding.in_peer(&*subject.peer))
     }
 
     /// Returns the command that prints the config entry to correct.
-    fn read_command(
-        &self,
+    fn read_command<'a>(
+        &'a self,
         reason: Reason,
         origin: Origin,
-        service: Option<&QualifiedName>,
-    ) -> Option<String> {
-        let global = QualifiedName::in_default_namespace("global");
-        let (kind, entry) = match origin {
+        service: Option<&'a QualifiedName>,
+    ) -> Option<Command<'a>> {
+        let service = service.map(|it| (&*it.namespace, &*it.name));
+        let (kind, (namespace, name)) = match origin {
             _ if self.partition.is_empty() => return None,
             Origin::ServiceDefaults => ("service-defaults", service?),
-            Origin::ProxyDefaults => ("proxy-defaults", &global),
+            Origin::ProxyDefaults => ("proxy-defaults", (DEFAULT, "global")),
             _ if reason == Reason::JwtRejected => ("service-intentions", service?),
             _ => return None,
         };
-        Some(format!(
-            "consul config read{}{} -kind {kind} -name {}",
-            tenancy_flag("partition", &self.partition),
-            tenancy_flag("namespace", &entry.namespace),
-            quoted(&entry.name)
-        ))
+        Some(Command::ReadConfig { scope: Scope::new(&self.partition, namespace), kind, name })
     }
 }
 
@@ -157,10 +177,6 @@ const fn advise(
         (Protocol | Reset, PathKind::TerminatingGateway, _) => {
             "The gateway sends plaintext unless its terminating-gateway entry has a CAFile. Set \
              one if the service expects TLS. Otherwise check its port, Protocol and log."
-        }
-        (Protocol | Reset | Reason::Tls | Reason::ErrorResponse, PathKind::MeshGateway, _) => {
-            "Check that proxy with `consul troubleshoot proxies`, that no other program has its \
-             port, and that its registration does not override the service's protocol."
         }
         (ConnectTimeout, PathKind::MeshGateway, _) if is_reachable => {
             "The gateway's node can connect to the proxy, so the handshake is late. Restart a \

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    Str,
+    QualifiedName, Str,
     peering::{Finding, Peering},
 };
 use state::{Reader, Store, query::LeaderView};
@@ -26,6 +26,7 @@ impl ExportDials {
         store: &Store,
         leader: &dyn LeaderView,
         peering: &Peering,
+        exports: &[QualifiedName],
         datacenter: &Str,
     ) -> Self {
         let reader = Reader::new(store);
@@ -35,8 +36,8 @@ impl ExportDials {
         }
         let mut gateways = Vec::new();
         let mut proxies = Vec::new();
-        for export in reader.exports(&peering.partition).to_peer(&peering.name) {
-            let service = service_in(&peering.partition, &export);
+        for export in exports {
+            let service = service_in(&peering.partition, export);
             let query = DestinationQuery::for_any_caller(&peering.name, service, datacenter);
             let (_, found) = query.read_paths(&reader, leader);
             if found.gateways.is_empty() {
@@ -60,7 +61,7 @@ impl ExportDials {
         let affected = self.by_export.iter().filter(|(_, dials)| result.affects(dials));
         let services: BTreeSet<Str> = affected.map(|(name, _)| name.clone()).collect();
         let reason =
-            format!("{}. {}", cause.summary, cause.details.join(" ").trim_end_matches('.'));
+            format!("{}. {}", cause.summary, cause.details().join(" ").trim_end_matches('.'));
         Some(Finding::ExportsUncallable { services: services.into_iter().collect(), reason })
     }
 }

@@ -190,6 +190,9 @@ pub(super) struct Access {
     /// `true` if some or all of the allowed requests need a JWT.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) needs_jwt: bool,
+    /// `true` if the intention that denies the source does not name it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_wildcard_denial: bool,
     /// The peer group that the deciding intention names. Never sent to a peer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) group: Option<PeerName>,

@@ -1,14 +1,13 @@
 //! Turns the facts about a destination into findings, in the order of a call's path.
 
-use model::{FullName, QualifiedName, tenancy::DEFAULT};
-use syntax::shell::quoted;
+use model::{FullName, QualifiedName, intention::Service, tenancy::DEFAULT};
 
 use super::{
     facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
     wording::{Owner, Subject, describe_fault, qualified, service_in, service_name},
 };
 use crate::{
-    commands::{pair_arguments, tenancy_flag},
+    commands::{Command, Scope},
     health::availability,
     report::{Code, Finding, Status},
 };
@@ -22,31 +21,31 @@ impl Facts {
             findings.truncate(broken + 1);
         }
         for finding in findings.iter_mut().filter(|finding| finding.status != Status::Ok) {
-            finding.actor = subject.peer.to_string();
-            finding.details.extend(self.pointer_to_details(subject));
+            finding.remedy.peer = subject.peer.to_string();
+            finding.evidence.extend(self.pointer_to_details(subject));
         }
         findings
     }
 
     pub(super) fn pointer_to_details(&self, subject: &Subject) -> Option<String> {
         let Subject { peer, destination, .. } = subject;
-        let arguments = View { facts: self, subject }.arguments(&service_name(destination))?;
+        let destination = service_in(&self.partition, &service_name(destination));
+        let view = View { facts: self, subject };
+        let (source, destination) = view.ends(&destination)?;
+        let trace = Command::trace(source, destination);
         (!peer.is_local()).then(|| {
-            format!(
-                "A peer is not told check output, reasons or near misses. To see them, run in \
-                 {peer}: consul troubleshoot call {arguments}"
-            )
+            format!("Check output, reasons and near misses are shown only in {peer}, by `{trace}`.")
         })
     }
 }
 
 #[derive(Clone, Copy)]
-struct View<'a> {
-    facts: &'a Facts,
-    subject: &'a Subject,
+pub(super) struct View<'a> {
+    pub(super) facts: &'a Facts,
+    pub(super) subject: &'a Subject,
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
     fn all(self) -> Vec<Finding> {
         let Self { facts, subject } = self;
         let name = qualified(&subject.destination);
@@ -56,19 +55,19 @@ impl View<'_> {
         }
         if facts.cannot_write {
             let summary = format!("the servers of {} cannot write", subject.peer);
-            findings.push(Finding::new(Code::DestinationCannotWrite, summary).with_remedy());
+            findings.push(Finding::new(Code::DestinationCannotWrite, summary));
         }
         if facts.gateways != Paths::default() {
             let owner = Owner { label: "the mesh gateways", namespace: DEFAULT };
             let mut hops = evaluate(&facts.gateways, owner);
             if let Some(healthy) = hops.first_mut().filter(|it| it.status == Status::Ok) {
-                healthy.details.extend(facts.reachability.coverage());
+                healthy.evidence.extend(facts.reachability.coverage());
             }
             findings.extend(hops);
         }
         if facts.targets.is_empty() {
             let summary = format!("the discovery chain of {name} leads to no local service");
-            findings.push(Finding::new(Code::DestinationChain, summary).with_remedy());
+            findings.push(Finding::new(Code::DestinationChain, summary));
         }
         findings.extend(facts.targets.iter().flat_map(|target| self.target(target, &name)));
         // Report reachability after the proxies, because a known fault of a proxy explains why a
@@ -86,7 +85,7 @@ impl View<'_> {
     }
 
     /// Returns the source and `destination` as the arguments of a command.
-    fn arguments(self, destination: &QualifiedName) -> Option<String> {
+    fn ends(self, destination: &'a Service) -> Option<(FullName<'a>, FullName<'a>)> {
         let partition = &self.facts.partition;
         let source = &self.subject.source.service;
         if ![&**partition, &*destination.name, &*source.name].iter().all(|name| is_one_name(name)) {
@@ -97,8 +96,7 @@ impl View<'_> {
         if self.crosses_peering() && !is_one_name(peer) {
             return None;
         }
-        let destination = service_in(partition, destination);
-        Some(pair_arguments(
+        Some((
             FullName::new(peer, &source.tenancy, &source.name),
             FullName::new("", &destination.tenancy, &destination.name),
         ))
@@ -112,22 +110,21 @@ impl View<'_> {
         };
         if facts.is_exported {
             return Finding::new(Code::Export, format!("{exporter} exports {name} to {consumer}"))
-                .details(facts.hints.clone());
+                .evidence_lines(facts.hints.clone());
         }
         let summary = format!("{name} is not exported by {exporter} to {consumer}");
-        let finding = Finding::new(Code::ExportMissing, summary).details(facts.hints.clone());
-        let finding = finding.detail("Check the name too: `*` exports only registered services.");
+        let finding =
+            Finding::new(Code::ExportMissing, summary).evidence_lines(facts.hints.clone());
+        let finding = finding.evidence("An export of `*` covers only registered services.");
         let names: [&str; 3] = [&facts.consumer, &facts.partition, &subject.destination.name];
         if !names.iter().all(|name| is_one_name(name)) {
             return finding;
         }
-        finding.command(format!(
-            "consul services export{}{} -name {} -consumer-peers {}",
-            tenancy_flag("partition", &facts.partition),
-            tenancy_flag("namespace", &subject.destination.tenancy.namespace),
-            quoted(&subject.destination.name),
-            quoted(&facts.consumer)
-        ))
+        finding.command(Command::ExportToPeer {
+            scope: Scope::new(&facts.partition, &subject.destination.tenancy.namespace),
+            service: &subject.destination.name,
+            peer: &facts.consumer,
+        })
     }
 
     fn target(self, target: &Target, destination: &str) -> Vec<Finding> {
@@ -141,16 +138,18 @@ impl View<'_> {
         let namespace = name.as_ref().map_or(DEFAULT, |name| &*name.namespace);
         let mut findings = if target.is_closed_by_jwt {
             let summary = format!("the sidecars of {label} close every connection");
-            let details = target.hints.clone();
-            vec![Finding { details, ..Finding::new(Code::ListenerClosed, summary) }.detail(
-                "A service-intentions entry requires a JWT, which cannot be verified. Remove JWT \
-                 from the entry, or give the service an HTTP protocol and a usable jwt-provider.",
+            let finding = Finding::new(Code::ListenerClosed, summary)
+                .evidence_lines(target.hints.clone())
+                .evidence("A service-intentions entry requires a JWT, which cannot be verified.");
+            vec![finding.fix(
+                "Remove JWT from the entry, or give the service an HTTP protocol and a usable \
+                 jwt-provider.",
             )]
         } else if target.paths.is_hidden || target.paths.total > 0 {
             evaluate(&target.paths, Owner { label: &label, namespace })
         } else {
             let mut finding = self.absence(target, &label);
-            finding.details.splice(0..0, target.hints.iter().cloned());
+            finding.evidence.splice(0..0, target.hints.iter().cloned());
             if !finding.is_broken() {
                 return vec![finding];
             }
@@ -167,41 +166,51 @@ impl View<'_> {
     }
 
     /// Explains why no proxy leads to the target.
-    fn absence(self, target: &Target, label: &str) -> Finding {
+    pub(super) fn absence(self, target: &Target, label: &str) -> Finding {
         if target.is_empty_subset {
             let summary = format!("calls go to a subset of {label} that has no instance");
-            return Finding::new(Code::DestinationEmptySubset, summary).with_remedy();
+            return Finding::new(Code::DestinationEmptySubset, summary);
         }
         if target.is_registered {
-            return Finding::new(Code::SidecarMissing, format!("{label} has no sidecar"))
-                .with_remedy();
+            return Finding::new(Code::SidecarMissing, format!("{label} has no sidecar"));
         }
-        let code = Code::DestinationUnregistered;
+        // A trace reports a local destination as missing at the caller's endpoints.
+        let code = if self.crosses_peering() {
+            Code::DestinationUnregistered
+        } else {
+            Code::DestinationMissing
+        };
         let summary = format!("no instance of {label} is registered");
         match target.is_destination {
             true if self.facts.is_routed && self.facts.targets.len() > 1 => {
                 Finding::new(code, summary)
                     .with_status(Status::Unknown)
-                    .detail("Requests that its service-router sends to no other service fail.")
+                    .effect("Requests that its service-router sends to no other service fail.")
             }
-            true => Finding::new(code, summary)
-                .detail("Register it with `consul services register` or `consul connect run`.")
-                .detail("If its agent was stopped, start that and the sidecar again instead."),
-            false => Finding::new(code, summary).detail(
+            true => Finding::new(code, summary).fix(
+                "Register it with `consul services register` or `consul connect run`, or start its \
+                 agent and sidecar if they were stopped.",
+            ),
+            false => Finding::new(code, summary).fix(
                 "Register it with `consul services register`, or correct the service-router, \
                  service-splitter or service-resolver that leads to it.",
             ),
         }
     }
 
-    fn intention(self, access: &Access, label: &str, name: Option<&QualifiedName>) -> Finding {
+    pub(super) fn intention(
+        self,
+        access: &Access,
+        label: &str,
+        name: Option<&QualifiedName>,
+    ) -> Finding {
         let source = match &*self.subject.source.peer {
             "" => qualified(&self.subject.source.service),
             peer => format!("{} of peer {peer}", qualified(&self.subject.source.service)),
         };
         let call = format!("{source} to call {label}");
         let origin = access.group.as_ref().map(|it| format!(" (from {it})")).unwrap_or_default();
-        let (code, summary, advice) = match access.verdict {
+        let (code, summary, note) = match access.verdict {
             Verdict::Allowed => {
                 return Finding::new(
                     Code::Intention,
@@ -220,16 +229,11 @@ impl View<'_> {
                     "The default policy denies calls that no intention matches."
                 },
             ),
-            Verdict::Denied => (
-                Code::IntentionDenied,
-                format!("an intention forbids {call}"),
-                "If that is not intended, allow this source.",
-            ),
+            Verdict::Denied => (Code::IntentionDenied, format!("an intention forbids {call}"), ""),
             Verdict::NoRequestAllowed => (
                 Code::IntentionL7Denied,
                 format!("an L7 intention allows no request from {source} to {label}"),
-                "Add a permission that allows the requests to the service-intentions entry, before \
-                 those that deny them.",
+                "",
             ),
             Verdict::PerRequest if access.needs_jwt => (
                 Code::IntentionJwt,
@@ -240,7 +244,7 @@ impl View<'_> {
             Verdict::PerRequest => (
                 Code::IntentionL7,
                 format!("an L7 intention decides each request from {source} to {label}"),
-                "A denied request gets status 403. Test one with `consul intention explain`.",
+                "A denied request gets status 403. `consul intention explain` tests one.",
             ),
             Verdict::Other => (
                 Code::IntentionUnchecked,
@@ -248,20 +252,29 @@ impl View<'_> {
                 "The peer gave a verdict that this version does not know.",
             ),
         };
-        let mut finding = Finding::new(code, summary + &origin).details(access.evidence.clone());
-        finding.details.extend(access.group.iter().map(|group| {
-            format!(
-                "To change it for all members, edit the source with Peer = \"{group}\". An \
-                 intention that names the peer makes an exception."
-            )
-        }));
+        let mut finding =
+            Finding::new(code, summary + &origin).evidence_lines(access.evidence.clone());
+        finding.evidence.extend((!note.is_empty()).then(|| note.to_owned()));
+        if let Some(group) = &access.group {
+            finding = finding.fix(format!(
+                "Edit the source with Peer = \"{group}\" to change it for all members, or make an \
+                 exception with an intention that names the peer."
+            ));
+        } else if matches!(access.verdict, Verdict::Denied) {
+            finding = finding.fix("If that is not intended, allow this source.");
+        } else if matches!(access.verdict, Verdict::NoRequestAllowed) {
+            finding = finding.fix(
+                "Add a permission that allows the requests to the service-intentions entry, before \
+                 those that deny them.",
+            );
+        }
         // An allow would override L7 permissions, and with them every request that they deny.
         let is_l4 = matches!(access.verdict, Verdict::Denied | Verdict::DeniedByDefault);
-        let arguments = name.filter(|_| is_l4).and_then(|name| self.arguments(name));
+        let service = name.filter(|_| is_l4).map(|name| service_in(&self.facts.partition, name));
+        if let Some((source, destination)) = service.as_ref().and_then(|it| self.ends(it)) {
+            finding.remedy.push(Command::Allow { source, destination });
+        }
         finding
-            .commands
-            .extend(arguments.map(|it| format!("consul intention create -replace {it}")));
-        finding.detail(advice)
     }
 }
 
@@ -280,7 +293,7 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     };
     let count = format!("{} of {} proxies get calls.", paths.in_service, paths.total);
     let with_count =
-        |finding: Finding| if paths.total > 1 { finding.detail(&count) } else { finding };
+        |finding: Finding| if paths.total > 1 { finding.evidence(&count) } else { finding };
     // One failing proxy that still gets calls breaks the hop, however many others are healthy.
     if let Some(failing) = first(&|path, fault| path.is_in_service && !fault.is_inconclusive()) {
         return vec![with_count(failing)];
@@ -303,10 +316,10 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     findings.extend(idle.map(|finding| finding.with_status(status)));
     if paths.stale > 0 {
         let summary = format!("{subject} is stale for {} of {} proxies", paths.stale, paths.total);
-        findings.push(Finding::new(Code::HealthStale, summary).detail(
-            "Their agents cannot update the catalog, so a failed instance still gets calls. \
-             `consul doctor` names the agents and the cause.",
-        ));
+        let finding = Finding::new(Code::HealthStale, summary)
+            .effect("A failed instance still gets calls.")
+            .evidence("Their agents cannot update the catalog.");
+        findings.push(finding.fix("Run `consul doctor`, which names the agents and the cause."));
     }
     let running = (kind != PathKind::MeshGateway).then(|| {
         Finding::new(Code::Application, format!("the application of {} is up", owner.label))

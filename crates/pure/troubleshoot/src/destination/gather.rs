@@ -11,7 +11,7 @@ use model::{
     CheckServiceNode, PeerName, QualifiedName, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
-    config_entry::{Entries, EntryKind, Subset, TerminatingGateway},
+    config_entry::{Entries, EntryKind, ServiceIntentions, Subset, TerminatingGateway},
     intention::{Caller, Service},
     mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget},
     peering::is_outbound_only,
@@ -275,7 +275,7 @@ impl DestinationQuery {
         }
         let service = service_in(self.partition(), name);
         target.name = Some(name.clone());
-        if let Some(problem) = InboundPolicy::read(reader, &service).jwt_problem {
+        if let Some(problem) = jwt_problem(reader, &service) {
             target.is_closed_by_jwt = true;
             if self.may_read(reader, Resource::Intention, &name.namespace, name.name.as_shared()) {
                 target.hints.push(problem);
@@ -414,6 +414,22 @@ impl DestinationQuery {
         hints.truncate(MAX_TARGETS);
         hints
     }
+}
+
+/// Reads the inbound policy only if an intention names a JWT, because that policy has the rules
+/// and the roots of every peer.
+fn jwt_problem(reader: &Reader<'_>, service: &Service) -> Option<String> {
+    let names_jwt = |tenancy: &Tenancy, name: &str| {
+        reader.entry_as::<ServiceIntentions>(tenancy, name).is_some_and(|entry| {
+            let mut permissions = entry.sources.iter().flat_map(|it| it.permissions.iter());
+            entry.jwt.is_some() || permissions.any(|it| it.jwt.is_some())
+        })
+    };
+    let Service { tenancy, name } = service;
+    let may_need_jwt = names_jwt(tenancy, name)
+        || names_jwt(tenancy, "*")
+        || names_jwt(&Tenancy::all_namespaces(&tenancy.partition), "*");
+    may_need_jwt.then(|| InboundPolicy::read(reader, service).jwt_problem).flatten()
 }
 
 fn diagnose(rows: Rows<'_>) -> (Path, Proxy) {

@@ -2,14 +2,13 @@
 
 use model::{Str, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
-use syntax::shell::quoted;
 
 use super::{
     names::plain_name,
     wording::{Subject, qualified},
 };
 use crate::{
-    commands::consul_tenancy_flag,
+    commands::{Command, PeeringVerb, Scope},
     report::{Code, Finding},
 };
 
@@ -49,35 +48,29 @@ impl NoReply {
         let partition = plain_name(&self.remote_partition);
         let partition = if partition.is_empty() { DEFAULT } else { &*partition };
         let namespace = &*destination.tenancy.namespace;
-        let in_partition = consul_tenancy_flag("partition", partition);
-        let flags = format!("{in_partition}{}", consul_tenancy_flag("namespace", namespace));
-        // Consul's `watch` has no flags for the tenancy.
-        let environment: String = [("PARTITION", partition), ("NAMESPACE", namespace)]
-            .iter()
-            .filter(|(_, value)| *value != DEFAULT)
-            .map(|(variable, value)| ["CONSUL_", variable, "=", &quoted(value), " "].concat())
-            .collect();
-        let entry = quoted(partition);
-        let service = quoted(&destination.name);
+        let in_partition = Scope::partition(partition).without_defaults();
+        let scope = Scope::new(partition, namespace).without_defaults();
         // Consul's `intention match` omits each source's peer, so the entry itself is read.
         Finding::new(Code::DestinationUnchecked, summary)
-            .detail(format!("In {peer}, check in the order of the commands:"))
-            .detail("1. its name for this cluster;")
-            .detail(format!("2. that {name} is exported to that name;"))
-            .detail(format!("3. that {name} has a sidecar;"))
-            .detail("4. that no check of the service, its sidecar or a mesh gateway is critical;")
-            .detail(format!(
-                "5. that a source with that name as its Peer allows {}. If there is none, see the \
-                 entry named '*'.",
+            .fix(format!(
+                "Find the peer's name for this cluster, and check that {name} is exported to that \
+                 name, has a sidecar, has no critical check on its path, and allows {} with that \
+                 name as its Peer, in its own intentions or those of '*'.",
                 qualified(&source.service)
             ))
-            .actor(&**peer)
-            .command(format!("consul peering list{in_partition}"))
-            .command(format!(
-                "consul config read{in_partition} -kind exported-services -name {entry}"
-            ))
-            .command(format!("consul catalog services{flags}"))
-            .command(format!("{environment}consul watch -type checks -state critical"))
-            .command(format!("consul config read{flags} -kind service-intentions -name {service}"))
+            .in_peer(&**peer)
+            .command(Command::Peering { verb: PeeringVerb::List, scope: in_partition, name: "" })
+            .command(Command::ReadConfig {
+                scope: in_partition,
+                kind: "exported-services",
+                name: partition,
+            })
+            .command(Command::Services(scope))
+            .command(Command::CriticalChecks(scope))
+            .command(Command::ReadConfig {
+                scope,
+                kind: "service-intentions",
+                name: &destination.name,
+            })
     }
 }

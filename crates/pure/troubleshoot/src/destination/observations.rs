@@ -129,6 +129,7 @@ impl Observation {
                 failed_dials: Vec::new(),
                 slowdown: flow.slowdown.filter(|_| is_own),
                 coverage: flow.coverage,
+                history: flow.history.clone().filter(|_| is_own),
             },
         }
     }

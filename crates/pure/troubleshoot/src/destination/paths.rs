@@ -79,7 +79,7 @@ impl<'r> Rows<'r> {
         let cause = current.and_then(|it| Cause::of(&it.status));
         let awaited = current.and_then(|it| it.status.awaited_leaf.clone());
         let commands = if cause.is_some_and(Cause::is_token) {
-            ProxyReport::of(self.proxy, self.leader).token_commands()
+            ProxyReport::of(self.proxy, self.leader).token_commands().commands().to_vec()
         } else {
             Vec::new()
         };

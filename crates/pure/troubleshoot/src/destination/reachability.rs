@@ -197,15 +197,15 @@ impl Reachability {
         };
         let frozen = |code: Code, proxy: String| {
             let summary = format!("{proxy} accepts connections, but does not serve them");
-            Finding::new(code, summary).with_remedy()
+            Finding::new(code, summary)
         };
         if let Some(node) = &self.frozen_gateway {
             let gateway = format!("the mesh gateway{}", on(node));
-            return Some(frozen(Code::GatewayUnresponsive, gateway));
+            return Some(frozen(Code::GatewayUnresponsive, gateway).on_host(&**node));
         }
         if let Some(it) = self.listed.iter().find(|it| it.result == DialResult::Unresponsive) {
             let proxy = format!("the proxy of {service}{}", on(&it.node));
-            return Some(frozen(Code::SidecarUnresponsive, proxy));
+            return Some(frozen(Code::SidecarUnresponsive, proxy).on_host(&*it.node));
         }
         let mut lines = self.listed.iter().map(|it| {
             let address = it.address.map(|it| format!(" at {it}")).unwrap_or_default();
@@ -222,9 +222,11 @@ impl Reachability {
             )
         });
         let mut finding = Finding::new(Code::GatewayCannotReach, lines.next()?);
-        finding.details.extend(lines.map(|line| format!("Also, {line}.")).chain(self.coverage()));
-        let is_loopback = self.listed.first()?.is_loopback;
-        let code = if is_loopback { Code::SidecarLoopback } else { Code::GatewayCannotReach };
-        Some(finding.detail(code.advice()))
+        finding.evidence.extend(lines.map(|line| format!("Also, {line}.")).chain(self.coverage()));
+        let first = self.listed.first()?;
+        if first.is_loopback {
+            finding = finding.fix(Code::SidecarLoopback.advice());
+        }
+        Some(finding.on_host(&*first.node))
     }
 }

@@ -227,9 +227,9 @@ fn names_each_failing_check_and_keeps_its_text_from_the_peer() {
         let own = east.own_view("");
         let theirs = east.peer_view();
         assert_eq!((last(&own).code.as_str(), last(&own).status), (code, Status::Broken));
-        assert!(last(&own).details.concat().contains(evidence), "{own:?}");
-        assert_eq!((last(&theirs).code.as_str(), &*last(&theirs).actor), (code, "east"));
-        assert_eq!(last(&theirs).commands, last(&own).commands);
+        assert!(last(&own).details().concat().contains(evidence), "{own:?}");
+        assert_eq!((last(&theirs).code.as_str(), &*last(&theirs).remedy.peer), (code, "east"));
+        assert_eq!(last(&theirs).remedy.commands(), last(&own).remedy.commands());
         for secret in ["10.9.", "disks", "envoy-7", "8080"] {
             assert!(!east.reply().contains(secret), "{}", east.reply());
         }
@@ -242,8 +242,8 @@ fn reply_does_not_reveal_an_unexported_service() {
     east.export("north");
     assert_eq!(east.reply(), East::default().reply());
     let command = "consul services export -partition default -namespace default -name api -consumer-peers west";
-    assert_eq!(last(&east.peer_view()).commands, [command]);
-    assert_eq!(last(&east.own_view("west")).details[0], "It is exported only to: north.");
+    assert_eq!(last(&east.peer_view()).remedy.commands(), [command]);
+    assert_eq!(last(&east.own_view("west")).evidence[0], "It is exported only to: north.");
 }
 
 #[test]
@@ -267,13 +267,13 @@ fn lists_near_misses_only_in_the_destination_cluster() {
         {"Name": "billing", "Peer": "west", "Action": "allow"},
     ]));
     assert_eq!(east.reply(), unrelated);
-    let details = last(&east.own_view("west")).details.concat();
+    let details = last(&east.own_view("west")).details().concat();
     for expected in ["lacks Peer", "names peer north, not west", "names the source webb"] {
         assert!(details.contains(expected), "{details}");
     }
     assert!(!details.contains("billing"), "{details}");
     let command = "consul intention create -replace peer:west/default/web default/default/api";
-    assert_eq!(last(&east.peer_view()).commands, [command]);
+    assert_eq!(last(&east.peer_view()).remedy.commands(), [command]);
 }
 
 #[test]
@@ -286,9 +286,12 @@ fn l7_intention_is_never_ok() {
             &json!([{"Name": "web", "Permissions": [{"Action": action, "HTTP": http}]}]),
         );
         let findings = east.own_view("");
-        let details = last(&findings).details.concat();
+        let details = last(&findings).details().concat();
         assert_eq!(last(&findings).status, status);
-        assert!(last(&findings).commands.is_empty(), "an allow would drop the permissions");
+        assert!(
+            last(&findings).remedy.commands().is_empty(),
+            "an allow would drop the permissions"
+        );
         assert!(details.contains("path prefix /v1") && !details.contains("hunter2"), "{details}");
     }
 }
@@ -439,7 +442,7 @@ fn names_empty_subset_only_in_the_destination_cluster() {
     }));
     assert_eq!(last(&east.peer_view()).code, "destination.empty-subset");
     assert!(!east.reply().contains("v2") && !east.reply().contains("two"));
-    assert!(last(&east.own_view("west")).details[0].starts_with("Subset v2 of service-resolver"));
+    assert!(last(&east.own_view("west")).evidence[0].starts_with("Subset v2 of service-resolver"));
 }
 
 #[test]
@@ -466,8 +469,8 @@ fn offers_no_command_that_would_grant_more_than_the_call() {
     for peer in ["north,west", "*"] {
         let findings = east.own_view(peer);
         assert_eq!(
-            (last(&findings).code.as_str(), &last(&findings).commands),
-            ("export.missing", &vec![])
+            (last(&findings).code.as_str(), last(&findings).remedy.commands().len()),
+            ("export.missing", 0)
         );
     }
     let mut subject = subject("", "");
@@ -475,8 +478,8 @@ fn offers_no_command_that_would_grant_more_than_the_call() {
     let query = DestinationQuery { source: subject.source.clone(), ..query("") };
     let findings = query.run(&Reader::new(&east.0), &east).findings(&subject);
     assert_eq!(
-        (last(&findings).code.as_str(), &last(&findings).commands),
-        ("intention.missing", &vec![])
+        (last(&findings).code.as_str(), last(&findings).remedy.commands().len()),
+        ("intention.missing", 0)
     );
 }
 
@@ -487,7 +490,7 @@ fn intention_is_shown_only_with_intention_read() {
     for (intentions, text) in [("read", "Intention: "), ("deny", "needs intention:read")] {
         let rules = format!(r#"service "api" {{ policy = "read" intentions = "{intentions}" }}"#);
         let findings = east.facts_for_token(&rules).findings(&subject("", ""));
-        assert!(last(&findings).details[0].contains(text), "{findings:?}");
+        assert!(last(&findings).evidence[0].contains(text), "{findings:?}");
     }
 }
 
@@ -496,7 +499,7 @@ fn advice_names_the_tenancy_of_the_peer_only_if_it_is_plain() {
     let commands = |partition: &str| {
         let no_reply =
             NoReply { reason: Unchecked::Unsupported, remote_partition: partition.into() };
-        no_reply.finding(&subject("", "east")).commands
+        no_reply.finding(&subject("", "east")).remedy.commands().to_vec()
     };
     let exports = "consul config read -partition team -kind exported-services -name team";
     assert_eq!(commands("team")[1], exports);
@@ -549,7 +552,7 @@ proptest! {
         drop(Inquiry::decode(&bytes));
         let facts = Facts::from_reply(&bytes);
         for finding in facts.iter().flat_map(|facts| facts.findings(&subject("", "east"))) {
-            let text = [finding.summary, finding.details.concat(), finding.commands.concat()];
+            let text = [finding.details().concat(), finding.remedy.commands().concat(), finding.summary];
             prop_assert!(!text.concat().contains(char::is_control));
         }
     }

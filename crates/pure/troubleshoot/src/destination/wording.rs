@@ -8,7 +8,7 @@ use model::{
 
 use super::facts::{Fault, Path, PathKind};
 use crate::{
-    commands::{END_MAINTENANCE, end_service_maintenance},
+    commands::{Command, Credential},
     proxies::cause::{Cause, token_commands},
     report::{Code, Finding, Status},
 };
@@ -67,7 +67,7 @@ impl PathKind {
 
 /// Returns a finding with the status `Broken`, or `Unknown` if the fault is inconclusive.
 pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Finding {
-    let (code, mut summary, advice) = describe(path, fault, owner.label);
+    let (code, mut summary) = describe(path, fault, owner.label);
     match path.cause {
         Some(Cause::NoCertificate) => summary += ": it waits for its certificate",
         Some(Cause::ReadPermission) if fault != Fault::ProxyDown => {
@@ -77,32 +77,52 @@ pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Fin
     }
     let status = if fault.is_inconclusive() { Status::Unknown } else { Status::Broken };
     let mut finding = Finding::new(code, summary).with_status(status);
-    finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
-    match path.cause.filter(|_| fault != Fault::ListenerClosed) {
-        Some(cause) => add_remedy(&mut finding, path, cause, owner),
-        None => finding.details.push(advice.unwrap_or_else(|| finding.code.advice())),
+    finding.evidence.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
+    if let Some(cause) = path.cause.filter(|_| fault != Fault::ListenerClosed) {
+        let commands = path.internal.as_ref().map(|it| it.commands.clone());
+        if let Some(commands) = commands.filter(|it| !it.is_empty()) {
+            finding.remedy.set_received(commands, Credential::Operator);
+        } else if path.internal.is_none() && cause.is_token() {
+            return finding.fix(format!("{} {}", cause.advice(), token_example(path.kind, owner)));
+        }
+        return finding.fix(cause.advice());
     }
-    finding.commands.extend(maintenance_command(path, fault, owner.namespace));
-    finding
+    let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
+    let is_central = matches!(
+        fault,
+        Fault::ListenerClosed
+            | Fault::NotServed
+            | Fault::Extension
+            | Fault::ConfigWarning
+            | Fault::Other
+    );
+    if !is_central && !is_agentless {
+        finding = finding.on_host(&*path.node);
+    }
+    let is_refused = finding.evidence.iter().any(|it| it.contains("connection refused"));
+    if fault == Fault::ApplicationDown && is_refused {
+        return finding.fix(
+            "Start the application if it is stopped. If it listens on another address (`ss -ltnp` \
+             shows it), bind it to the one that the check dials, or correct its registration.",
+        );
+    }
+    match maintenance_command(path, fault, owner.namespace) {
+        Some(command) => finding.fix("When the work is done, end it.").command(command),
+        None => finding.fix(advise(fault, path.kind, owner.label, is_agentless)),
+    }
 }
 
-fn add_remedy(finding: &mut Finding, path: &Path, cause: Cause, owner: Owner<'_>) {
-    finding.details.push(cause.advice().to_owned());
-    if let Some(internal) = &path.internal {
-        finding.commands.clone_from(&internal.commands);
-    } else if cause.is_token() {
-        // A peer withholds the names of its proxies, so show an example and not a command to run.
-        let (kind, name) = match path.kind {
-            PathKind::MeshGateway => (ServiceKind::MeshGateway, "GATEWAY"),
-            PathKind::TerminatingGateway => (ServiceKind::TerminatingGateway, "GATEWAY"),
-            _ if owner.label.contains([' ', '/']) => (ServiceKind::ConnectProxy, "SERVICE"),
-            _ => (ServiceKind::ConnectProxy, owner.label),
-        };
-        let tenancy = Tenancy { partition: "PARTITION".into(), namespace: owner.namespace.into() };
-        let template = token_commands(&kind, &tenancy, name).join(" && ");
-        finding.details.push(format!("For example: {template}"));
-        finding.details.push("`consul troubleshoot proxies` prints the exact command.".to_owned());
-    }
+/// A peer withholds the names of its proxies, so this is an example and not a command to run.
+fn token_example(kind: PathKind, owner: Owner<'_>) -> String {
+    let (kind, name) = match kind {
+        PathKind::MeshGateway => (ServiceKind::MeshGateway, "GATEWAY"),
+        PathKind::TerminatingGateway => (ServiceKind::TerminatingGateway, "GATEWAY"),
+        _ if owner.label.contains([' ', '/']) => (ServiceKind::ConnectProxy, "SERVICE"),
+        _ => (ServiceKind::ConnectProxy, owner.label),
+    };
+    let tenancy = Tenancy { partition: "PARTITION".into(), namespace: owner.namespace.into() };
+    let template = token_commands(&kind, &tenancy, name).commands().join(" && ");
+    format!("`consul troubleshoot proxies` prints the exact form of `{template}`.")
 }
 
 /// Returns the code and the summary for a proxy that fails its checks. A proxy whose status shows a
@@ -123,8 +143,8 @@ fn describe_down(path: &Path, proxy: &str, service: &str) -> (Code, String) {
     }
 }
 
-/// Returns the code, the summary and any advice that is more exact than the remedy of the code.
-fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<String>) {
+/// Returns the code and the summary.
+fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String) {
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
         // Name both candidates, because a peer's reply does not say whether the service's node or
@@ -148,7 +168,7 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<S
     };
     let config = |text| of_proxy(Code::SidecarConfig, Code::GatewayConfig, text);
     let only = |code: Code, text| of_proxy(code.clone(), code, text);
-    let (code, summary) = match fault {
+    match fault {
         Fault::NodeMaintenance => (
             Code::NodeMaintenance,
             format!("{proxy} gets no calls, because {node} is in maintenance"),
@@ -214,44 +234,51 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<S
         Fault::Other => {
             only(Code::DestinationUnchecked, "has a problem that this version does not know")
         }
-    };
-    if fault == Fault::ProxyDown && path.kind == PathKind::MeshGateway && !is_agentless {
-        let advice = "Start it as it was set up: with `consul cluster init`, `join` or \
-            `consul connect`. `consul troubleshoot proxies` gives the command.";
-        return (code, summary, Some(advice.to_owned()));
     }
-    (code, summary, advise(fault, &node, is_agentless))
 }
 
-fn advise(fault: Fault, node: &str, is_agentless: bool) -> Option<String> {
+/// Returns a remedy that is more exact than that of the code, or an empty string.
+fn advise(fault: Fault, kind: PathKind, service: &str, is_agentless: bool) -> String {
     let advice = match fault {
-        Fault::NodeMaintenance | Fault::ProxyMaintenance | Fault::Maintenance => {
-            return Some(format!("When the work is done, end it through the agent of {node}."));
-        }
         Fault::ProxyDown if is_agentless => {
             "Start its consul-dataplane, or see why its pod is not ready."
         }
-        Fault::ProxyDown => "Start it with `consul connect envoy` or `consul connect proxy`.",
+        Fault::ProxyDown if kind != PathKind::Native => {
+            let unit = match kind {
+                PathKind::MeshGateway => "consul-gateway".to_owned(),
+                PathKind::Sidecar if !service.contains([' ', '/']) => {
+                    format!("consul-proxy@{service}")
+                }
+                _ => "its unit".to_owned(),
+            };
+            return format!(
+                "Start it with systemd ({unit}), or with the command that \
+                 `consul troubleshoot proxies` gives."
+            );
+        }
         Fault::ProxyConfig => {
             "Its token was rejected, or it rejected its configuration. Fix that and restart it."
         }
         Fault::Withdrawn => "Register it again with a valid token, and restart it.",
         Fault::NodeAddressOnly => AT_NODE_ADVICE,
-        Fault::WrongPort => "Correct local_service_port, and register the service again.",
         Fault::NotServed => "Add that rule to the policy of the gateway's token.",
-        _ => return None,
+        _ => "",
     };
-    Some(advice.to_owned())
+    advice.to_owned()
 }
 
-fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<String> {
-    let id = match fault {
-        Fault::NodeMaintenance => return Some(END_MAINTENANCE.to_owned()),
+fn maintenance_command<'a>(
+    path: &'a Path,
+    fault: Fault,
+    namespace: &'a str,
+) -> Option<Command<'a>> {
+    let id: &str = match fault {
+        Fault::NodeMaintenance => return Some(Command::EndNodeMaintenance),
         Fault::Maintenance => &path.instance,
         Fault::ProxyMaintenance => &path.internal.as_ref()?.proxy_id,
         _ => return None,
     };
-    (!id.is_empty()).then(|| end_service_maintenance(namespace, id))
+    (!id.is_empty()).then_some(Command::EndServiceMaintenance { namespace, id })
 }
 
 /// Formats `[namespace/]name`.

@@ -45,12 +45,13 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         };
         members().filter(move |member| member.version().is_some_and(is_listed)).map(describe)
     };
-    let even = "no single restart moves the majority; add or remove a server";
-    let single =
-        "cannot stop accepting writes during the copy; upgrade it to 1.15, or add two servers";
-    let newer = "some agents are newer than Consul 2.1, and this release does not know what they \
-                 need; use a newer Proconsul, or rehearse on a copy of the cluster";
-    let newer = Finding::new(Code::MigrationUntestedRelease, newer).with_status(Status::Unknown);
+    let even = "no single restart moves the majority";
+    let single = "cannot stop accepting writes during the copy";
+    let newer =
+        "some agents are newer than Consul 2.1, and this release does not know what they need";
+    let newer = Finding::new(Code::MigrationUntestedRelease, newer)
+        .with_status(Status::Unknown)
+        .fix("Use a newer Proconsul, or rehearse on a copy of the cluster.");
     let others = facts.datacenters.iter().skip(1).chain(primaries.map(|it| &it.primary_datacenter));
     let non_voters = facts.servers.iter().filter(|server| !server.voter);
     let servers = facts.servers.iter().map(|server| &server.node);
@@ -60,19 +61,20 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         listing(Code::MigrationFederated, others),
         (voters % 2 == 0).then(|| {
             Finding::new(Code::MigrationEvenVoters, format!("with {voters} voters, {even}"))
+                .fix("Add or remove a server.")
         }),
         listing(Code::MigrationNonVoter, non_voters.map(|server| &server.node)),
         match &facts.health {
             Ok(health) => listing(
                 Code::MigrationUnhealthyServer,
                 servers.filter(|it| health.get(*it) != Some(&true)),
-            )
-            .map(|finding| finding.command("consul operator autopilot state")),
-            Err(cause) => Some(Finding::from(Code::MigrationHealthUnknown).detail(cause)),
+            ),
+            Err(cause) => Some(Finding::from(Code::MigrationHealthUnknown).evidence(cause)),
         },
         single_version.filter(|version| *version < WRITE_LIMITS_VERSION).map(|version| {
             let summary = format!("a single server of Consul {version} {single}");
             Finding::new(Code::MigrationSingleServer, summary)
+                .fix("Upgrade it to 1.15, or add two servers.")
         }),
         listing(Code::MigrationOldAgent, old.map(describe)),
         listing(Code::MigrationEnterprise, enterprise.map(|member| &member.name)),

@@ -44,9 +44,8 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
     let short = sessions().filter(|it| it.ttl().is_some_and(|ttl| ttl.as_secs() <= pause_secs));
     let found = [
         listing(Code::MigrationDataLost, losses),
-        (!facts.is_ca_usable || expired_root.is_some_and(|end| end < facts.now)).then(|| {
-            Finding::from(Code::MigrationCaUnusable).command("consul connect ca set-config")
-        }),
+        (!facts.is_ca_usable || expired_root.is_some_and(|end| end < facts.now))
+            .then(|| Finding::from(Code::MigrationCaUnusable)),
         listing(Code::MigrationChainInvalid, state::chain_warnings(store)),
         listing(
             Code::MigrationDataChanged,

@@ -141,5 +141,5 @@ pub(super) fn listing(
     names: impl IntoIterator<Item = impl ToString>,
 ) -> Option<Finding> {
     let names: BTreeSet<String> = names.into_iter().map(|name| name.to_string()).collect();
-    (!names.is_empty()).then(|| names.into_iter().fold(finding.into(), Finding::detail))
+    (!names.is_empty()).then(|| names.into_iter().fold(finding.into(), Finding::evidence))
 }

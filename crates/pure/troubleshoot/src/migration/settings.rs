@@ -48,9 +48,8 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         .iter()
         .flat_map(|(_, warnings)| warnings)
         .partition(|warning| is_missing_feature(warning));
-    let unchecked = "the certificates were not checked; run the check on the server, as a user who \
-                     may read them";
-    let unchecked = Finding::new(Code::MigrationCertificate, unchecked);
+    let unchecked = Finding::new(Code::MigrationCertificate, "the certificates were not checked")
+        .fix("Run the check on the server, as a user who may read them.");
     let joining = config.filter(|_| facts.servers.len() > 1);
     let found = [
         listing(
@@ -70,19 +69,17 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         facts.is_raft_mounted.then(|| Finding::from(Code::MigrationRaftMounted)),
         match &facts.files {
             None => Some(Finding::from(Code::MigrationFilesUnknown)),
-            Some(Err(cause)) => Some(Finding::from(Code::MigrationConfigInvalid).detail(cause)),
+            Some(Err(cause)) => Some(Finding::from(Code::MigrationConfigInvalid).evidence(cause)),
             Some(Ok(_)) => None,
         },
         listing(Code::MigrationSettingUnsupported, lacking),
         match &facts.certificate_problems {
             Ok(problems) => listing(Code::MigrationCertificate, problems),
-            Err(cause) => Some(unchecked.with_status(Status::Unknown).detail(cause)),
+            Err(cause) => Some(unchecked.with_status(Status::Unknown).evidence(cause)),
         },
         value_limit(facts, config),
         listing(Code::MigrationSettingWarning, ignored),
-        joining.filter(|it| needs_approval(it)).map(|_| {
-            Finding::from(Code::MigrationAdmission).command("consul operator raft approve-peer")
-        }),
+        joining.filter(|it| needs_approval(it)).map(|_| Finding::from(Code::MigrationAdmission)),
         joining.filter(|it| !authenticates_servers(it)).map(|_| Code::MigrationUnprotected.into()),
     ];
     found.into_iter().flatten().collect()
@@ -101,10 +98,11 @@ fn value_limit(facts: &Facts, config: Option<&AgentConfig>) -> Option<Finding> {
         Some(format!("{} allows {size} bytes", agent.node_name))
     });
     let summary = format!(
-        "the servers will reject KV values above {limit} bytes, also from agents that allow more; \
-         raise limits.kv_max_value_size on every server"
+        "the servers will reject KV values above {limit} bytes, also from agents that allow more"
     );
-    listing(Finding::new(Code::MigrationValueLimit, summary), agents.chain(stored))
+    let finding = Finding::new(Code::MigrationValueLimit, summary)
+        .fix("Raise limits.kv_max_value_size on every server.");
+    listing(finding, agents.chain(stored))
 }
 
 fn is_missing_feature(warning: &Warning) -> bool {

@@ -260,7 +260,7 @@ fn names_each_reference_to_another_datacenter() {
             "the service-resolver \"far\""
         ]
     );
-    assert_eq!(Readiness::evaluate(&facts).findings[0].details, *warnings);
+    assert_eq!(Readiness::evaluate(&facts).findings[0].evidence, *warnings);
 }
 
 #[test]
@@ -268,5 +268,5 @@ fn names_an_edge_gateway() {
     let gateway = json!({"ID": "edge", "Service": "edge", "Kind": "ingress-gateway"});
     let findings = Readiness::evaluate(&cluster(&[register("c1", "Service", gateway)])).findings;
     let finding = findings.iter().find(|it| it.code == "migration.forwarded-headers");
-    assert_eq!(finding.unwrap().details, ["edge"]);
+    assert_eq!(finding.unwrap().evidence, ["edge"]);
 }

@@ -24,10 +24,12 @@ pub(super) fn findings(trial: &VaultTrial) -> Vec<Finding> {
     match trial {
         VaultTrial::NotNeeded => Vec::new(),
         VaultTrial::Skipped => vec![Finding::from(Code::MigrationVaultUnknown)],
-        VaultTrial::Failed(cause) => vec![Finding::from(Code::MigrationVaultFailed).detail(cause)],
+        VaultTrial::Failed(cause) => {
+            vec![Finding::from(Code::MigrationVaultFailed).evidence(cause)]
+        }
         VaultTrial::Signed { variables, can_renew } => {
             let environment = (!variables.is_empty()).then(|| {
-                Finding::from(Code::MigrationVaultEnvironment).detail(variables.join(", "))
+                Finding::from(Code::MigrationVaultEnvironment).evidence(variables.join(", "))
             });
             let root = (!can_renew).then(|| Finding::from(Code::MigrationVaultRoot));
             environment.into_iter().chain(root).collect()

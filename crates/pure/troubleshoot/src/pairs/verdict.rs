@@ -1,8 +1,11 @@
 //! The verdict on one pair, with everything that the servers know about it.
 
+use std::collections::BTreeMap;
+
 use mesh::DefaultPolicy;
 use model::{
     Scope, ServiceKind,
+    mesh::central_config::merge_central_config,
     mesh::traffic::{Flow, FlowEnd, FlowState, Reason},
 };
 use state::{
@@ -10,12 +13,22 @@ use state::{
     query::{ConfigEntryList, KeyListPolicy, LeaderView, Query},
 };
 
-use super::{Pair, PairFlows, finding::explain, settings::Settings};
+use super::{Pair, PairFlows};
 use crate::{
-    destination::{DestinationQuery, Facts, Subject, cached_peer_facts, is_forbidden, service_in},
+    call::{
+        PathFacts, StoredPaths, root_cause,
+        settings::Settings,
+        source_faults,
+        symptom::{explain, name_hosts},
+    },
+    destination::{
+        DestinationQuery, Facts, Subject, cached_peer_facts, is_denied_by_name, is_forbidden,
+        service_in,
+    },
     health::mesh_endpoints_query,
+    links::{Chains, Link},
     report::{Code, Finding, Status},
-    traffic::{Assessment, Cause, Context, Hop, assess, assess_with},
+    traffic::{Assessment, Cause, Context, DeniedBy, Hop, assess, assess_with},
 };
 
 #[derive(Debug)]
@@ -100,6 +113,15 @@ impl Verdict<'_> {
         };
         let mut context = Context::read(leader, source, destination);
         context.should_succeed |= all.targets.get(destination).is_some_and(|it| it.has_failed_over);
+        let denied = all.of(pair).filter(|(_, flow)| is_denied(flow));
+        let denied = denied.filter_map(|(_, flow)| flow.key.destination.as_ref());
+        if denied
+            .map(|target| Subject::between(source, target))
+            .any(|call| is_denied_by_name(reader, &call.source, &call.destination))
+            || facts.as_ref().is_some_and(Facts::denies_source_by_name)
+        {
+            context.denied_by = DeniedBy::NamedRule;
+        }
         context.is_forbidden = all.of(pair).any(is_forbidden_here)
             || facts.as_ref().is_some_and(Facts::forbids_source);
         let flows = all.of(pair).chain(facts.iter().flat_map(Facts::flows));
@@ -119,42 +141,97 @@ impl Verdict<'_> {
         }
     }
 
-    /// Returns the cause and the remedy that a trace would find without dialing.
-    pub fn finding(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Finding {
+    /// Returns the root cause of the pair's failures, with its remedy.
+    pub fn finding(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        paths: &mut StoredPaths,
+    ) -> Finding {
         let seen = &self.assessment;
         if self.status() == Status::Ok {
             return explain(seen, &[], &Settings::default());
         }
         let destinations = self.destinations(reader, leader);
-        let mut hops = destinations.iter().flat_map(|(subject, facts)| facts.findings(subject));
-        // A failed dial confirms the suspicion about a local sidecar's `bind_address`.
-        let is_dial = |it: Cause| it.hop != Hop::Destination && it.reason == Reason::ConnectFailed;
-        let is_refused = seen.cause.is_some_and(is_dial)
-            && self.at_peer.is_none()
-            && !seen.fails_at_local_gateway;
-        if self.status() == Status::Broken
-            && let Some(mut broken) = hops
-                .find(|it| it.is_broken() || (is_refused && it.code == Code::SidecarBindAddress))
-        {
-            broken.set_status(Status::Broken);
-            broken.details.splice(..0, seen.count_failures());
-            return broken;
-        }
         let mut finding = explain(seen, &destinations, &self.settings(reader));
         let hop = seen.cause.map_or(Hop::Source, |cause| cause.hop);
-        let witness = self.all.witnesses.get(&(self.pair.clone(), hop));
-        finding.details.splice(..0, witness.map(|proxy| format!("Seen by {proxy}.")));
-        finding.with_status(self.status())
+        if let Some((proxy, node)) = self.all.witnesses.get(&(self.pair.clone(), hop)) {
+            finding.evidence.insert(0, format!("Seen by {proxy} on node {node}."));
+            let gateways = self.pair.0.as_ref().map(|end| reader.mesh_gateways(&end.partition));
+            finding = name_hosts(finding, seen, node, &gateways.unwrap_or_default());
+        }
+        let observed = seen.with_effect(finding, leader.now()).with_status(self.status());
+        let (Some(source), Some(destination)) = &self.pair else { return observed };
+        if !observed.is_broken() {
+            return observed;
+        }
+        let links = self.declared_links(reader, source, destination);
+        for target in self.targets(source, destination) {
+            let call = Subject::between(source, target);
+            let link = links.get(target).filter(|_| !target.peer.is_local());
+            let mut facts = link.map_or_else(
+                || PathFacts { has_instances: true, ..PathFacts::default() },
+                |link| paths.endpoints(reader, leader, link),
+            );
+            // A faulty sidecar does not explain the failures that a working one reports.
+            let faults: Option<Vec<_>> = source_faults(reader, leader, &call).into_iter().collect();
+            facts.source = faults.unwrap_or_default();
+            let own = destinations.iter().filter(|it| it.0 == call);
+            let hops = own.flat_map(|it| it.1.findings(&call));
+            facts.destination = hops.map(|hop| self.confirm(hop)).collect();
+            facts.observed = Some(observed.clone());
+            let hops = paths.causes(reader, leader, &call, facts);
+            if let Some(cause) = root_cause(&hops).filter(|it| **it != observed) {
+                return seen.with_effect(cause.clone(), leader.now());
+            }
+        }
+        observed
+    }
+
+    /// Lets a failed dial confirm the suspicion about a local sidecar's `bind_address`.
+    fn confirm(&self, hop: Finding) -> Finding {
+        let is_dial = |it: Cause| it.hop != Hop::Destination && it.reason == Reason::ConnectFailed;
+        let is_confirmed = hop.code == Code::SidecarBindAddress
+            && self.assessment.cause.is_some_and(is_dial)
+            && self.at_peer.is_none()
+            && !self.assessment.fails_at_local_gateway;
+        if is_confirmed { hop.with_status(Status::Broken) } else { hop }
+    }
+
+    /// Returns the links of the source's upstream by target, with their mesh gateway modes.
+    fn declared_links(
+        &self,
+        reader: &Reader<'_>,
+        source: &FlowEnd,
+        destination: &FlowEnd,
+    ) -> BTreeMap<FlowEnd, Link> {
+        if !source.peer.is_local() || self.all.peer_target(destination).is_none() {
+            return BTreeMap::new();
+        }
+        let sidecars = reader.sidecars(&source.partition, &source.service);
+        let Some(sidecar) = sidecars.first() else { return BTreeMap::new() };
+        let merged = merge_central_config(reader, &sidecar.service);
+        let proxy = merged.as_ref().unwrap_or(&*sidecar.service);
+        let upstreams = proxy.proxy.upstreams.iter().filter(|it| {
+            it.destination_peer.matches(&destination.peer)
+                && destination.service.name.matches(&it.destination_name)
+        });
+        let mut chains = Chains::new(&self.all.datacenter);
+        let links =
+            upstreams.flat_map(|it| chains.upstream_links(reader, &source.partition, proxy, it));
+        links.map(|link| (link.destination.flow_end(), link)).collect()
+    }
+
+    fn targets<'a>(&'a self, source: &FlowEnd, destination: &'a FlowEnd) -> Vec<&'a FlowEnd> {
+        let targets = Vec::from_iter(self.all.targets(destination));
+        // The facts about a peer's call include the discovery chain.
+        if targets.is_empty() || !source.peer.is_local() { vec![destination] } else { targets }
     }
 
     fn destinations(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Vec<(Subject, Facts)> {
         let mut found = Vec::from_iter(self.at_peer.clone());
         let (Some(source), Some(destination)) = &self.pair else { return found };
-        // The facts about a peer's call include the discovery chain.
-        let mut targets = Vec::from_iter(self.all.targets(destination));
-        if targets.is_empty() || !source.peer.is_local() {
-            targets = vec![destination];
-        }
+        let targets = self.targets(source, destination);
         let is_denial = |cause: Cause| cause.reason == Reason::Denied;
         let denies =
             leader.denies_calls_by_default() || self.assessment.cause.is_some_and(is_denial);

@@ -15,7 +15,10 @@ use state::{
 use syntax::shell::quoted;
 
 use super::report::peering_command;
-use crate::report::{Code, Finding, Status};
+use crate::{
+    commands::PeeringVerb,
+    report::{Code, Finding, Status},
+};
 
 /// The steps taken or planned, what may still keep calls from working, and the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +55,7 @@ impl AccessSubject {
         if has_callers && self.allows_by_default {
             let summary = format!("the other services of {peer} are allowed by default");
             let finding = Finding::new(Code::IntentionDefaultAllow, summary);
-            findings.push(finding.with_remedy());
+            findings.push(finding);
         }
         let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
         let is_established = store.query(&query).is_some_and(|row| {
@@ -60,13 +63,13 @@ impl AccessSubject {
         });
         if !is_established && peer.matches(datacenter) {
             let summary = format!("the peer's name, {peer}, is also this cluster's");
-            let delete = peering_command(store, "delete", partition, peer);
-            findings.push(Finding::new(Code::PeeringOwnName, summary).detail(format!(
+            let delete = peering_command(store, PeeringVerb::Delete, partition, peer);
+            findings.push(Finding::new(Code::PeeringOwnName, summary).fix(format!(
                 "-name names the other cluster. If this was the wrong host, run `{delete}`."
             )));
         }
         let next_command = if is_established {
-            peering_command(store, "doctor", partition, peer)
+            peering_command(store, PeeringVerb::Doctor, partition, peer).to_string()
         } else {
             // Suggest this datacenter as the peer's name, which cannot contain an underscore.
             let name = datacenter.replace('_', "-");
@@ -83,11 +86,11 @@ impl AccessSubject {
                 let summary = format!("no service {service} is registered");
                 return Finding::new(Code::DestinationUnregistered, summary)
                     .with_status(Status::Warning)
-                    .detail("Check the name. The export takes effect once it is registered.");
+                    .fix("Check the name. The export takes effect once it is registered.");
             }
             if has_callers {
                 return Finding::new(Code::ExportNoSidecar, format!("{service} has no sidecar"))
-                    .detail("The peer can discover it, but intentions apply only in the mesh.");
+                    .effect("The peer can discover it, but intentions apply only in the mesh.");
             }
             return Finding::new(Code::Export, format!("{service} is registered"));
         }
@@ -99,7 +102,7 @@ impl AccessSubject {
         });
         if has_callers && is_routed && has_mesh_gateway(reader, partition) {
             let summary = format!("calls to {service} can be routed to other services");
-            return Finding::new(Code::ExportRouted, summary).with_remedy();
+            return Finding::new(Code::ExportRouted, summary);
         }
         Finding::new(Code::Export, format!("{service} is in the service mesh"))
     }

@@ -10,19 +10,19 @@ use std::{
 
 use mesh::HostPort;
 use model::{
-    CheckServiceNode, Scope, ServiceKind, ServiceName, Str,
+    CheckServiceNode, ServiceName, Str,
     peering::{Finding, StoredPeering},
 };
-use state::{Reader, Store, exports::is_outbound_only, query};
-use syntax::shell::quoted;
+use state::{Reader, Store, exports::is_outbound_only};
 
 use super::{
-    Findings, imports,
+    Findings, Overview, imports,
     instances::shown,
     report::{Report, pluralize, split_host_port},
 };
 use crate::{
     address::{ServerMachines, is_link_local, parse_ip, shares_node_address},
+    commands::Command,
     health::is_critical,
 };
 
@@ -70,6 +70,7 @@ impl ImportedEndpoint {
 /// those that have a caller on its machine. Returns none if the partition has no proxies.
 pub fn imported_endpoints(
     store: &Store,
+    overview: &Overview,
     row: &StoredPeering,
     leader_address: IpAddr,
 ) -> Vec<ImportedEndpoint> {
@@ -79,10 +80,9 @@ pub fn imported_endpoints(
     if row.tunnel.is_some() || is_outbound_only(&reader, &peering.partition) {
         return Vec::new();
     }
-    let scope = Scope::local(&peering.partition);
-    let sidecars = store.query(&query::InstancesOfKind { scope, kind: ServiceKind::ConnectProxy });
+    let sidecars = overview.direct_callers(&peering.name);
     let gateways = reader.mesh_gateways(&peering.partition);
-    if sidecars.is_empty() && gateways.is_empty() {
+    if overview.sidecars.is_empty() && gateways.is_empty() {
         return Vec::new();
     }
     let is_on_leader = |proxy: &&CheckServiceNode| {
@@ -160,7 +160,7 @@ pub(super) fn add_findings(
             }
         } else if matches!(outcome, DialOutcome::Failed { .. }) {
             let (host, port) = split_host_port(&address);
-            let command = format!("nc -vz -w 5 -- {} {}", quoted(host), quoted(port));
+            let command = Command::TestPort { host, port };
             let report = Report::new("an imported sidecar or mesh gateway is unreachable".into())
                 .with_cause(&services, &format!("cannot connect to {address} ({reason})"))
                 .with_step("From a caller's machine:", command, "tests TCP connectivity");

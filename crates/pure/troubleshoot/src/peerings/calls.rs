@@ -6,16 +6,17 @@ use model::{
     PeerName, QualifiedName, ServiceName, Str,
     mesh::traffic::{CURRENT_AGE, FlowEnd, FlowState},
     peering::{Finding, Peering},
-    tenancy::DEFAULT,
 };
-use state::{Reader, Store, exports::is_mesh_service, query::LeaderView};
+use state::{Reader, exports::is_mesh_service, query::LeaderView};
 
-use super::{DiagnosisInput, Findings, exports::Exports, imports::upstreams, report::Report};
+use super::{DiagnosisInput, Findings, Overview, exports::Exports, report::Report};
 use crate::{
-    commands::trace_command,
+    basis::Basis,
+    call::{PathFacts, StoredPaths, root_cause, source_faults},
+    changes::with_changes,
+    commands::Command,
     destination::{Inquiry, Subject, cached_peer_facts, service_name},
-    pairs::{Pair, PairFlows, folded},
-    proxies::ProxyReport,
+    pairs::Pair,
     report::{Code, Finding as Hop, Group, Status},
     topology::Link,
     traffic::assess,
@@ -40,25 +41,25 @@ pub(super) struct Activity {
     pub(super) reached: BTreeSet<ServiceName>,
 }
 
+/// Reads with the requester's permissions, unlike the rest of the diagnosis.
+fn add_changes(input: &DiagnosisInput<'_>, pair: &Pair, cause: Hop) -> Hop {
+    let Some(requester) = &input.observed.requester else { return cause };
+    with_changes(cause, &requester.reader(input.store), &input.overview.flows.datacenter, pair)
+}
+
 /// Returns the inquiries whose replies the diagnosis reads through [`LeaderView::peer_reply`].
-pub fn inquiries(
-    store: &Store,
-    leader: &dyn LeaderView,
-    peering: &Peering,
-    datacenter: &Str,
-) -> Vec<Inquiry> {
-    let reader = Reader::new(store);
-    let flows = PairFlows::read(&reader, leader, &peering.partition, datacenter);
-    let all = crossings(&flows, peering, &upstreams(&reader, peering, datacenter));
+pub fn inquiries(overview: &Overview, peering: &Peering) -> Vec<Inquiry> {
+    let all = crossings(overview, peering);
     let outgoing = all.iter().filter(|(_, subject)| !subject.peer.is_local());
     outgoing.take(MAX_INQUIRIES).map(|(_, subject)| Inquiry::about(subject, true)).collect()
 }
 
 /// Returns the pairs with recent calls or with an upstream, those with the worst state first.
-fn crossings(flows: &PairFlows, peering: &Peering, upstreams: &[Link]) -> Vec<(Pair, Subject)> {
+fn crossings(overview: &Overview, peering: &Peering) -> Vec<(Pair, Subject)> {
+    let flows = &overview.flows;
     let Peering { partition, name: peer, .. } = peering;
     let mut all = BTreeMap::new();
-    for link in upstreams {
+    for link in overview.upstreams(peer) {
         let source = link.source.flow_end();
         let destination = FlowEnd { partition: partition.clone(), ..link.destination.flow_end() };
         for name in &link.upstreams {
@@ -66,7 +67,7 @@ fn crossings(flows: &PairFlows, peering: &Peering, upstreams: &[Link]) -> Vec<(P
             all.insert(pair, Subject::between(&source, &destination));
         }
     }
-    for pair in flows.pairs() {
+    for pair in overview.pairs(peer) {
         let (Some(source), Some(destination)) = pair else { continue };
         let target = if source.peer.matches(peer) {
             Some(destination)
@@ -90,7 +91,7 @@ pub(super) fn add_findings(
     let reader = &Reader::new(input.store);
     let peering = &input.row.peering;
     let partition = &peering.partition;
-    let flows = PairFlows::read(reader, input.leader, partition, &input.local_name.into());
+    let flows = &input.overview.flows;
     let in_mesh = exports.keys().filter(|it| is_mesh_service(reader, partition, it));
     let end = |service: &QualifiedName| FlowEnd {
         partition: partition.clone(),
@@ -103,23 +104,20 @@ pub(super) fn add_findings(
     let mut involved = in_mesh.clone();
     let mut activity = Activity::default();
     let mut failures = Failures::default();
+    let mut paths = StoredPaths::of_peering(reader, input.leader, input.row);
     let mut ages = Vec::new();
     let mut outgoing = 0;
-    for (pair, subject) in crossings(&flows, peering, upstreams) {
+    for (pair, subject) in crossings(input.overview, peering) {
         let (Some(source), Some(destination)) = &pair else { continue };
         let is_outgoing = !subject.peer.is_local();
         outgoing += usize::from(is_outgoing);
         involved.insert(source.clone());
         let mut verdict = flows.verdict(reader, input.leader, &pair);
-        let mut ends = [source, destination].into_iter().chain(flows.targets(destination));
-        let is_readable = ends.all(|it| is_authorized(it, partition));
+        let is_readable = input.overview.may_read_call(source, destination);
         let status = verdict.status();
-        verdict
-            .assessment
-            .failed_dials
-            .iter_mut()
-            .filter(|_| !is_readable)
-            .for_each(|dial| dial.endpoint = "an endpoint".into());
+        for dial in verdict.assessment.failed_dials.iter_mut().filter(|_| !is_readable) {
+            dial.endpoint = "an endpoint".into();
+        }
         let seen = &verdict.assessment;
         ages.extend(seen.last_call_age);
         // The last calls to a service that has since been removed need no action.
@@ -143,7 +141,8 @@ pub(super) fn add_findings(
         let is_undecided = matches!(status, Status::Ok | Status::Unknown)
             && !works
             && !seen.is_denied_on_purpose();
-        let trace = || predict(reader, input.leader, &subject, outgoing <= MAX_INQUIRIES);
+        let trace =
+            || predict(reader, input.leader, &mut paths, &subject, outgoing <= MAX_INQUIRIES);
         match (is_outgoing && is_undecided).then(trace).flatten() {
             // An intention may deny an upstream on purpose.
             Some(hop) if hop.code.group() == Group::Intention => {
@@ -153,20 +152,29 @@ pub(super) fn add_findings(
             }
             Some(hop) => {
                 let reason = format!("a trace finds {}", hop.code);
+                let is_idle = status == Status::Ok
+                    && input.overview.unreported(&BTreeSet::from([source.clone()])) == 0;
+                let basis = match Basis::of_calls(&hop.code) {
+                    Basis::Planned if is_idle => Basis::Planned,
+                    _ => Basis::Fault,
+                };
                 let cause = || is_readable.then_some(hop);
-                failures.add((source, destination), reason, Status::Broken, cause, found);
+                failures.add((source, destination), reason, (Status::Broken, basis), cause, found);
             }
             None if status != Status::Ok => {
-                let cause = || is_readable.then(|| verdict.finding(reader, input.leader));
-                failures.add((source, destination), seen.summary(), status, cause, found);
+                let find = || verdict.finding(reader, input.leader, &mut paths);
+                let cause = || is_readable.then(|| input.overview.causes.get(pair.clone(), find));
+                let cause = || cause().map(|it| add_changes(input, &pair, it));
+                let severity = (status, Basis::Fault);
+                failures.add((source, destination), seen.summary(), severity, cause, found);
             }
             None => {}
         }
     }
     for export in in_mesh {
-        failures.add_unidentified(input, &flows, export, found);
+        failures.add_unidentified(input, &export, found);
     }
-    let silent = flows.unreported.iter().filter(|it| involved.contains(&folded(it))).count();
+    let silent = input.overview.unreported(&involved);
     let mut line = match (ages.len(), silent) {
         (0, 0) => "No recent calls through the mesh.".to_owned(),
         (0, _) => "No recent calls are reported.".to_owned(),
@@ -193,10 +201,32 @@ pub(super) fn add_findings(
     activity
 }
 
-/// Returns `true` if the token may read the causes and addresses of `end`. The doctor checks its
-/// permissions only in the default namespace of the peering's partition.
-fn is_authorized(end: &FlowEnd, partition: &str) -> bool {
-    &*end.service.namespace == DEFAULT && &*end.partition == partition
+/// Returns the first failing call across a peering that has no stream, with the cause that the
+/// other reports give for it.
+pub(super) fn during_outage(input: &DiagnosisInput<'_>) -> Option<Finding> {
+    let reader = &Reader::new(input.store);
+    let overview = input.overview;
+    crossings(overview, &input.row.peering).into_iter().find_map(|(pair, _)| {
+        let (source, destination) = pair.0.as_ref().zip(pair.1.as_ref())?;
+        let verdict = overview.flows.verdict(reader, input.leader, &pair);
+        if verdict.status() != Status::Broken {
+            return None;
+        }
+        let cause = overview.causes.get(pair.clone(), || {
+            let mut paths = StoredPaths::of_peering(reader, input.leader, input.row);
+            verdict.finding(reader, input.leader, &mut paths)
+        });
+        let is_readable =
+            cause.code == Code::PeeringDown || overview.may_read_call(source, destination);
+        is_readable.then(|| Finding::CallsFailed {
+            source: source.to_string().into(),
+            destination: destination.to_string().into(),
+            cause: Some(cause.code.as_str().into()),
+            reason: cause.summary,
+            advice: Vec::new(),
+            is_broken: true,
+        })
+    })
 }
 
 /// Returns the broken hop of a trace for an upstream without current calls: at the caller's
@@ -204,24 +234,28 @@ fn is_authorized(end: &FlowEnd, partition: &str) -> bool {
 fn predict(
     reader: &Reader<'_>,
     leader: &dyn LeaderView,
+    paths: &mut StoredPaths,
     subject: &Subject,
     may_ask: bool,
 ) -> Option<Hop> {
-    let source = &subject.source.service;
-    let sidecars = reader.sidecars(&source.tenancy.partition, &service_name(source));
-    let statuses =
-        sidecars.iter().flat_map(|it| ProxyReport::of(it, leader).findings(leader.now()));
-    // A rejected or closed listener may belong to another upstream.
-    let own = statuses.filter(|it| {
-        !matches!(it.code, Code::ProxyRejected | Code::ProxyClosed | Code::ProxyNeverConnected)
-    });
-    let facts = may_ask.then(|| cached_peer_facts(reader, leader, subject)).flatten();
-    let hop = own.chain(facts.iter().flat_map(|it| it.findings(subject))).find(Hop::is_broken)?;
-    // A service that is not imported has its own finding, and an explicit denial is deliberate.
-    let is_covered = matches!(
-        hop.code,
-        Code::ExportMissing | Code::DestinationUnregistered | Code::IntentionDenied
-    );
+    let reply = may_ask.then(|| cached_peer_facts(reader, leader, subject)).flatten();
+    let facts = PathFacts {
+        source: source_faults(reader, leader, subject).into_iter().flatten().collect(),
+        has_instances: true,
+        destination: reply.map(|it| it.findings(subject)).unwrap_or_default(),
+        ..PathFacts::default()
+    };
+    let hops = paths.causes(reader, leader, subject, facts);
+    let hop = root_cause(&hops).filter(|it| it.is_broken())?.clone();
+    // Tunnels and missing imports have their own findings, and an explicit denial is deliberate.
+    let is_covered = hop.code.group() == Group::Tunnel
+        || matches!(
+            hop.code,
+            Code::TermsNotAllowed
+                | Code::ExportMissing
+                | Code::DestinationUnregistered
+                | Code::IntentionDenied
+        );
     (!is_covered).then_some(hop)
 }
 
@@ -238,26 +272,30 @@ impl Failures {
     fn add_unidentified(
         &mut self,
         input: &DiagnosisInput<'_>,
-        flows: &PairFlows,
-        export: FlowEnd,
+        export: &FlowEnd,
         found: &mut Findings<'_>,
     ) {
         let reader = &Reader::new(input.store);
         let services: Vec<Str> = vec![export.service.to_string().into()];
-        let is_readable = is_authorized(&export, &input.row.peering.partition);
-        let verdict = flows.verdict(reader, input.leader, &(None, Some(export)));
-        let seen = &verdict.assessment;
-        let fails = seen.state == FlowState::Failing && verdict.status() != Status::Ok;
-        if fails && self.count < MAX_FINDINGS {
+        let overview = input.overview;
+        let failure = overview.unidentified.get(export.clone(), || {
+            let verdict =
+                overview.flows.verdict(reader, input.leader, &(None, Some(export.clone())));
+            let seen = &verdict.assessment;
+            let fails = seen.state == FlowState::Failing && verdict.status() != Status::Ok;
+            fails.then(|| {
+                (seen.summary(), verdict.finding(reader, input.leader, &mut StoredPaths::default()))
+            })
+        });
+        if let Some((summary, mut cause)) = failure.filter(|_| self.count < MAX_FINDINGS) {
             self.count += 1;
-            let reason = format!("among unidentified callers, {}", seen.summary());
-            let mut cause = verdict.finding(reader, input.leader);
-            if !is_readable {
+            let reason = format!("among unidentified callers, {summary}");
+            if !overview.may_read(export) {
                 cause = Hop::new(cause.code, reason.clone()).with_status(cause.status);
             }
             let report = Report::new(cause.summary.clone()).with_cause(&services, &reason);
             let finding = Finding::CallsUnchecked { services, reason };
-            found.add(finding, cause.is_broken(), report.merge(Report::of(&cause)));
+            found.add(finding, cause.is_broken(), report.merge(Report::of(&cause), true));
         }
     }
 
@@ -265,7 +303,7 @@ impl Failures {
         &mut self,
         (source, destination): (&FlowEnd, &FlowEnd),
         reason: String,
-        status: Status,
+        (status, basis): (Status, Basis),
         cause: impl FnOnce() -> Option<Hop>,
         found: &mut Findings<'_>,
     ) {
@@ -275,13 +313,15 @@ impl Failures {
         }
         let cause = cause();
         let advice = cause.iter().flat_map(|cause| {
-            let cluster = if cause.actor.is_empty() { "this cluster" } else { &cause.actor };
-            [format!("In {cluster}, {}.", cause.summary)].into_iter().chain(cause.explanation())
+            let cluster =
+                if cause.remedy.peer.is_empty() { "this cluster" } else { &cause.remedy.peer };
+            [format!("In {cluster}, {}.", cause.summary)].into_iter().chain(cause.details())
         });
         let advice = advice.collect();
-        let is_broken = status == Status::Broken;
+        let code = cause.as_ref().map(|it| Str::from(it.code.as_str()));
+        let is_broken = basis.alone(status) == Status::Broken;
         let outcome = if is_broken { "fail" } else { "may fail" };
-        let command = trace_command(source.full_name(), destination.full_name());
+        let command = Command::trace(source.full_name(), destination.full_name());
         let [source, destination] = [source, destination].map(|it| Str::from(it.to_string()));
         let mut report = Report::new(if self.count == 1 {
             format!("recent calls {outcome}")
@@ -297,14 +337,14 @@ impl Failures {
                 // Only the commands, such as one that creates an intention, differ by caller.
                 own.details.clear();
             }
-            report = report.merge(own);
+            report = report.merge(own, true);
         }
         if self.count == 1 {
             report = report.with_step("To trace them:", command, "");
         }
         found.add(
-            Finding::CallsFailed { source, destination, reason, advice, is_broken },
-            is_broken,
+            Finding::CallsFailed { source, destination, reason, advice, is_broken, cause: code },
+            status == Status::Broken,
             report,
         );
     }

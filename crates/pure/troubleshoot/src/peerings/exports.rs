@@ -32,7 +32,7 @@ use crate::{
     destination::{delivery_findings, service_in},
     groups,
     proxies::{ALIAS_CHECK, ProxyReport, ProxyStatusQuery},
-    report::{Code, Finding as Hop, Group, Status},
+    report::{Code, Finding as Hop, Status},
 };
 
 /// Maximum number of causes that one finding lists.
@@ -42,9 +42,8 @@ const NEEDS_GATEWAY: &str =
 
 pub(super) type Exports = BTreeMap<QualifiedName, Vec<CheckServiceNode>>;
 
-pub(super) fn read(reader: &Reader<'_>, Peering { partition, name, .. }: &Peering) -> Exports {
-    let names = reader.exports(partition).to_peer(name).into_iter();
-    names.map(|it| (it.clone(), reader.exported_instances(partition, &it))).collect()
+pub(super) fn read(reader: &Reader<'_>, partition: &str, names: &[QualifiedName]) -> Exports {
+    names.iter().map(|it| (it.clone(), reader.exported_instances(partition, it))).collect()
 }
 
 /// The exports, sorted by their faults.
@@ -127,7 +126,7 @@ pub(super) fn add_findings(
             }
         }
     }
-    survey.report_services(reader, exports, found);
+    survey.report_services(input, exports, found);
     survey.report_paths(found);
     if let Some(finding @ Finding::ExportsUncallable { services, reason }) =
         &input.observed.unreachable_exports
@@ -148,8 +147,8 @@ pub(super) fn add_findings(
 /// Returns `true` if a service of the peer may call `name`. With `only_own`, neither wildcard
 /// intentions nor the default policy count.
 fn admits(input: &DiagnosisInput<'_>, name: &QualifiedName, only_own: bool) -> bool {
-    let Peering { partition, name: peer, .. } = &input.row.peering;
-    let mut rules = mesh::rules_for(&Reader::new(input.store), &service_in(partition, name));
+    let peer = &input.row.peering.name;
+    let mut rules = input.overview.rules(input.store, name, peer);
     rules.retain(|rule| !only_own || &*rule.destination != "*");
     admits_peer(&rules, peer, input.default_allow && !only_own)
 }
@@ -168,8 +167,6 @@ impl Survey {
         let mut hops =
             delivery_findings(&reader, input.leader, peer, service, &input.local_name.into());
         hops.retain(|hop| !works || hop.status != Status::Unknown);
-        // The tunnel has a finding of its own.
-        hops.retain(|hop| hop.code.group() != Group::Tunnel);
         let worst = Status::of(&hops);
         let is_conclusive = worst == Status::Broken || (is_cut_off && worst == Status::Unknown);
         let hops = hops.into_iter().filter(|hop| hop.status == worst);
@@ -232,7 +229,13 @@ impl Survey {
         is_disconnected
     }
 
-    fn report_services(&self, reader: &Reader<'_>, exports: &Exports, found: &mut Findings<'_>) {
+    fn report_services(
+        &self,
+        input: &DiagnosisInput<'_>,
+        exports: &Exports,
+        found: &mut Findings<'_>,
+    ) {
+        let reader = &Reader::new(input.store);
         let total = exports.len();
         let mut services = Vec::new();
         let mut lines = Vec::new();
@@ -257,10 +260,7 @@ impl Survey {
             let ReportContext { store, partition, peer, .. } = *found.context;
             // A name that is misspelled for the group is corrected for the group.
             let group = groups::of_peer(reader, partition, peer).filter(|group| {
-                let listed = reader.exports(partition).consumers_by_pattern();
-                self.unregistered
-                    .iter()
-                    .all(|it| listed.get(it).is_some_and(|to| to.contains(group)))
+                self.unregistered.iter().all(|it| input.overview.consumers.lists(it, group))
             });
             let peer = group.as_deref().unwrap_or(peer);
             let report =
@@ -286,8 +286,9 @@ impl Survey {
             let causes = hops.map(|it| &it.1).filter(|it| seen.insert(it.summary.clone()));
             let causes: Vec<&Hop> = causes.take(MAX_CAUSES).collect();
             let reason = causes.iter().map(|it| &*it.summary).collect::<Vec<_>>().join("; ");
-            let report = merge_reports(causes.into_iter().map(Report::of))
-                .with_detail(format!("Affected exports: {}.", join_names(services.iter())));
+            let report =
+                merge_reports(causes.into_iter().map(|it| (it.code.clone(), Report::of(it))))
+                    .with_detail(format!("Affected exports: {}.", join_names(services.iter())));
             let finding = match status {
                 _ if services.is_empty() => continue,
                 Status::Broken => Finding::ExportsUncallable { services, reason },
@@ -308,12 +309,11 @@ impl Survey {
                 self.hops.is_empty().then_some("a sidecar or gateway of the exports is unhealthy");
             let report =
                 Report::new(summary.unwrap_or_default().to_owned()).with_lines(describe(&proxies));
-            let remedies = self.statuses.iter().take(MAX_CAUSES).map(Report::of);
-            found.add(
-                Finding::ProxiesCritical { proxies },
-                false,
-                remedies.fold(report, Report::merge),
-            );
+            let first = self.statuses.first().map(|it| &it.code);
+            let faults = self.statuses.iter().take(MAX_CAUSES);
+            let report =
+                faults.fold(report, |all, it| all.merge(Report::of(it), first == Some(&it.code)));
+            found.add(Finding::ProxiesCritical { proxies }, false, report);
         }
     }
 

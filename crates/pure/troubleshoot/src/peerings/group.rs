@@ -7,32 +7,37 @@ use model::{
 use state::{Reader, peer_groups};
 
 use super::{
-    Findings,
+    Findings, Overview,
     exports::Exports,
     report::{Report, join_names, pluralize},
     status::{label, status},
 };
 use crate::{
-    groups::{self, ExportConsumers},
+    groups,
     report::{Code, Finding as Hop, Status},
 };
 
 /// Warns of a membership without effect, which a misspelled name causes.
-pub(super) fn add_findings(reader: &Reader<'_>, found: &mut Findings<'_>) {
+pub(super) fn add_findings(reader: &Reader<'_>, overview: &Overview, found: &mut Findings<'_>) {
     let partition = found.context.partition;
     if let Some(group) = peer_groups::group_of(reader, partition, found.context.peer)
-        && !peer_groups::is_named(reader, partition, &group)
+        && overview.unused_groups.contains(&group)
     {
         let summary = format!("it is in group:{group}, which no export, intention or terms name");
         found.add_coded(&Hop::new(Code::PeeringGroupUnused, summary), false);
     }
 }
 
-pub(super) fn describe(reader: &Reader<'_>, peering: &Peering, exports: &Exports) -> Vec<String> {
+pub(super) fn describe(
+    reader: &Reader<'_>,
+    overview: &Overview,
+    peering: &Peering,
+    exports: &Exports,
+) -> Vec<String> {
     let Peering { partition, name, .. } = peering;
     let Some(group) = groups::of_peer(reader, partition, name) else { return Vec::new() };
     let mut lines = groups::describe(reader, partition, name);
-    let consumers = ExportConsumers::read(reader, partition);
+    let consumers = &overview.consumers;
     let inherited: Vec<_> = exports.keys().filter(|it| consumers.lists(it, &group)).collect();
     if !inherited.is_empty() {
         lines.push(format!("Exports: {} (from {group})", join_names(inherited.into_iter())));

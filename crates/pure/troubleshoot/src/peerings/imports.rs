@@ -67,17 +67,17 @@ pub(super) fn list(imports: &Imports, peer: &str, domain: &str) -> Vec<ServiceHe
     imports.iter().filter(|(_, it)| !it.instances.is_empty()).map(with_dns_name).collect()
 }
 
-/// Returns the links to the peer on which local proxies depend, because no failover replaces them.
-pub(super) fn upstreams(reader: &Reader<'_>, peering: &Peering, datacenter: &Str) -> Vec<Link> {
-    let tenancy = Tenancy::all_namespaces(&peering.partition);
+/// Returns the links to peers on which local proxies depend, because no failover replaces them.
+pub(super) fn upstreams(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> Vec<Link> {
+    let tenancy = Tenancy::all_namespaces(partition);
     let mut links = Links::read(reader, &tenancy, datacenter, None).all;
     let failovers = links.iter().filter(|it| matches!(it.origin, Origin::Failover(_)));
     let with_failover: BTreeSet<_> = failovers.flat_map(|it| it.upstreams.clone()).collect();
     links.retain(|Link { destination, origin, upstreams, .. }| {
-        // An upstream in another partition cannot use this peering.
-        let is_here = *origin != Origin::Upstream
-            || destination.partition.eq_ignore_ascii_case(&peering.partition);
-        destination.peer.matches(&peering.name)
+        // An upstream in another partition cannot use this one's peerings.
+        let is_here =
+            *origin != Origin::Upstream || destination.partition.eq_ignore_ascii_case(partition);
+        !destination.peer.is_local()
             && destination.is_in_catalog()
             && is_here
             && !upstreams.is_subset(&with_failover)
@@ -125,14 +125,16 @@ pub(super) fn add_findings(
             )
         });
         let summary = ratio(critical.len(), total, "service", "healthy instance");
-        let report = Report::new(summary).with_lines(lines).with_step(&purpose, &command, "");
+        let report =
+            Report::new(summary).with_lines(lines).with_step(&purpose, command, "").in_peer(peer);
         found.add(Finding::ImportsCritical { total, services: critical }, true, report);
     }
     if !uncallable.is_empty() {
         let count = pluralize(uncallable.len(), "service");
         let report = Report::new(format!("{count} cannot be called through the mesh"))
             .with_cause(&uncallable, "the mesh gateways or sidecars are critical")
-            .with_step(&purpose, &command, "");
+            .with_step(&purpose, command, "")
+            .in_peer(peer);
         found.add(Finding::ImportsUncallable { services: uncallable }, true, report);
     }
     if !degraded.is_empty() {
@@ -140,7 +142,8 @@ pub(super) fn add_findings(
         let reason = format!("some sidecars or mesh gateways in {peer} are unhealthy");
         let report = Report::new(format!("some endpoints of {count} get no calls"))
             .with_cause(&degraded, &reason)
-            .with_step(&purpose, &command, "");
+            .with_step(&purpose, command, "")
+            .in_peer(peer);
         found.add(Finding::CallsDegraded { services: degraded, reason }, false, report);
     }
     if !loopback.is_empty() {

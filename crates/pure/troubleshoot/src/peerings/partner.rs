@@ -1,10 +1,9 @@
 //! Findings about a peering's terms and tunnels. They come first, because they cause others.
 
-use model::{
-    Scope, ServiceKind,
-    peering::{Finding, Peering, TunnelRole, TunnelSummary},
-};
-use state::{Reader, exports::is_mesh_service, query::InstancesOfKind};
+use std::collections::BTreeSet;
+
+use model::peering::{Finding, Peering, TunnelRole, TunnelSummary};
+use state::{Reader, exports::is_mesh_service};
 
 use super::{
     DiagnosisInput, Findings,
@@ -13,6 +12,8 @@ use super::{
     status::code,
 };
 use crate::{
+    call::Crossing,
+    commands::PeeringVerb,
     report::{Code, Finding as Hop, Status},
     terms, tunnels,
 };
@@ -38,7 +39,8 @@ pub(super) fn add_outage(
     let expiry = secrets.and_then(|secrets| secrets.token_expired_at(input.now));
     if let Some(at) = expiry.filter(|_| connection.first() == Some(&Finding::TokenUnused)) {
         let hop = Hop::new(Code::PeeringTokenExpired, format!("its token expired at {at}"));
-        found.add_coded(&hop.command(found.context.local_command("generate-token")), true);
+        found
+            .add_coded(&hop.command(found.context.local_command(PeeringVerb::GenerateToken)), true);
         connection.remove(0);
     }
     // A site's stream takes the path of its tunnels, so the gateway knows why both fail. A hub
@@ -46,7 +48,7 @@ pub(super) fn add_outage(
     let has_answer = connection.iter().any(|it| code(it) == Code::PeeringRejected);
     let cause = tunnel.filter(|it| it.role == TunnelRole::Site && !has_answer);
     if let Some((hop, summary)) = cause.and_then(|it| Some((tunnels::cause(peer, it)?, it))) {
-        found.add_coded(&hop.details(tunnels::describe(summary)), true);
+        found.add_coded(&hop.evidence_lines(tunnels::describe(summary)), true);
         connection.retain(|it| !matches!(it, Finding::LocalGatewayFailed { .. }));
     }
     found.add_connection(connection);
@@ -66,16 +68,18 @@ pub(super) fn add_findings(
     let reader = &Reader::new(input.store);
     let Peering { partition, name: peer, .. } = &input.row.peering;
     let mut is_open = true;
-    for mut hop in terms::periods(input.row, input.now) {
+    let lacks_gateway = !exports.is_empty() && peering::is_withheld(reader, partition, peer);
+    let crossing = Crossing::new(input.row.clone().into(), tunnel, lacks_gateway, input.now);
+    for mut hop in crossing.periods {
         let is_closed = hop.is_broken();
         is_open &= !is_closed;
         // An operator of this cluster chose the suspension, so `consul doctor` only warns.
-        if hop.code == Code::TermsSuspended && hop.actor.is_empty() {
+        if hop.code == Code::TermsSuspended && hop.remedy.peer.is_empty() {
             hop.set_status(Status::Warning);
         }
         found.add_coded(&hop, is_closed);
     }
-    if let Some(hop) = tunnel.and_then(|it| tunnels::finding(peer, it, input.now)) {
+    for hop in crossing.withheld.into_iter().chain(crossing.tunnel).filter(|_| is_open) {
         found.add_coded(&hop, hop.is_broken());
     }
     if !is_open {
@@ -83,23 +87,17 @@ pub(super) fn add_findings(
     }
     let mut add = |code: Code, summary: String, status: Status| {
         let is_hidden = code == Code::TermsHidden;
-        let lacks_gateway = code == Code::TermsNoGateway;
-        let hop = Hop::new(code, summary).with_status(status).with_remedy();
-        let hop = terms::with_origin(hop, input.row, |member| {
-            let hides = member.group.hide_instances;
-            if lacks_gateway { hides || member.group.has_limits() } else { is_hidden && hides }
-        });
+        let hop = Hop::new(code, summary).with_status(status);
+        let hop = terms::with_origin(hop, input.row, |it| is_hidden && it.group.hide_instances);
         found.add_coded(&hop, hop.is_broken());
     };
-    let listed = || !reader.exports(partition).to_peer(peer).is_empty();
-    if input.row.tunnel == Some(TunnelRole::OneWay) && listed() {
+    if input.row.tunnel == Some(TunnelRole::OneWay) && !input.overview.exports(peer).is_empty() {
         let summary = format!("{peer} gets none of its exports, because the peering is one-way");
         add(Code::TunnelOneWay, summary, Status::Warning);
     }
-    if !exports.is_empty() && peering::is_withheld(reader, partition, peer) {
-        let summary = format!("nothing is exported to {peer}, whose terms need a mesh gateway");
-        add(Code::TermsNoGateway, summary, Status::Broken);
-    } else if reader.peering_terms(partition, peer).is_some_and(|terms| terms.hide_instances) {
+    if !lacks_gateway
+        && reader.peering_terms(partition, peer).is_some_and(|terms| terms.hide_instances)
+    {
         let plain = exports.iter().filter(|(name, instances)| {
             !instances.is_empty() && !is_mesh_service(reader, partition, name)
         });
@@ -118,18 +116,24 @@ pub(super) fn add_findings(
     true
 }
 
-/// Lists the sidecars with an upstream in a site whose agents, being Consul's, know no tunnels.
+/// Lists the sidecars whose calls lead to a site, but whose agents, being Consul's, lack tunnels.
 fn callers_on_consul(input: &DiagnosisInput<'_>) -> Vec<String> {
     let nodes = &input.observed.consul_agents;
     if nodes.is_empty() || !input.row.is_tunnelled() {
         return Vec::new();
     }
-    let Peering { partition, name: peer, .. } = &input.row.peering;
-    let query = InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::ConnectProxy };
-    let sidecars = input.store.query(&query);
-    let callers = sidecars.iter().filter(|it| {
-        it.service.proxy.upstreams.iter().any(|upstream| upstream.destination_peer.matches(peer))
-            && nodes.iter().any(|node| it.node.node.matches(node))
-    });
-    callers.map(|it| format!("{} on {}", it.service.id, it.node.node)).collect()
+    let mut callers = BTreeSet::new();
+    for link in input.overview.upstreams(&input.row.peering.name) {
+        for sidecar in input.overview.sidecars.get(&link.source.flow_end()).into_iter().flatten() {
+            let declares = sidecar.service.proxy.upstreams.iter().any(|own| {
+                link.upstreams.iter().any(|it| {
+                    it.name.matches(&own.destination_name) && it.peer.matches(&own.destination_peer)
+                })
+            });
+            if declares && nodes.iter().any(|node| sidecar.node.node.matches(node)) {
+                callers.insert(format!("{} on {}", sidecar.service.id, sidecar.node.node));
+            }
+        }
+    }
+    Vec::from_iter(callers)
 }

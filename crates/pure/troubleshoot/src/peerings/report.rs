@@ -13,9 +13,12 @@ use model::{
 
 use super::{
     Findings, ReportContext,
-    status::{effect_on_calls, is_informational, needs_action},
+    status::{code, effect_on_calls, is_informational, needs_action},
 };
-use crate::report;
+use crate::{
+    commands::{Command, PeeringVerb, Scope},
+    report,
+};
 
 pub use commands::peering_command;
 pub(super) use commands::with_export_steps;
@@ -25,6 +28,8 @@ pub(super) use quota::render_finding as render_quota;
 
 /// Maximum number of services that a report lists by name. Further services are only counted.
 pub(super) const MAX_NAMES: usize = 20;
+/// The purpose of a step that follows a repair, and is no remedy by itself.
+pub(super) const AFTER_REPAIR: &str = "After fixing the cause:";
 
 /// Rendered text of one or more findings. `summary` is printed after the peer's name and the
 /// verdict.
@@ -42,15 +47,23 @@ impl Report {
 
     /// Renders a finding of the trace or of a proxy in its own words.
     pub(super) fn of(finding: &report::Finding) -> Self {
-        let purpose = match finding.actor.as_str() {
-            "" => "Here:".to_owned(),
-            peer => format!("On {peer}:"),
+        let remedy = &finding.remedy;
+        let purpose = match (remedy.host.as_str(), remedy.peer.as_str()) {
+            ("", "") => "Here:".to_owned(),
+            ("", place) | (place, "") => format!("On {place}:"),
+            (host, peer) => format!("On {host} in {peer}:"),
         };
-        let report = Self::new(finding.summary.clone()).with_lines(finding.explanation());
-        finding
-            .commands
-            .iter()
-            .fold(report, |report, command| report.with_step(&purpose, command, ""))
+        let step = |command: &String| Step {
+            purpose: purpose.clone(),
+            command: command.clone(),
+            peer: remedy.peer.clone(),
+            host: remedy.host.clone(),
+            credential: Some(remedy.credential),
+            ..Step::default()
+        };
+        let this = Command::Peering { verb: PeeringVerb::Doctor, scope: Scope::NONE, name: "" };
+        let steps = remedy.commands().iter().map(step).filter(|it| !runs_here(it, this)).collect();
+        Self { steps, ..Self::new(finding.summary.clone()).with_lines(finding.details()) }
     }
 
     /// Adds up to [`MAX_NAMES`] details, followed by the number of omitted ones.
@@ -71,55 +84,87 @@ impl Report {
         self
     }
 
-    pub(super) fn with_step(
-        mut self,
-        purpose: &str,
-        command: impl Into<String>,
-        remark: &str,
-    ) -> Self {
+    pub(super) fn with_step(mut self, purpose: &str, command: Command<'_>, remark: &str) -> Self {
         self.steps.push(Step {
             purpose: purpose.to_owned(),
-            location: String::new(),
-            command: command.into(),
+            command: command.to_string(),
             remark: remark.to_owned(),
+            credential: Some(command.credential()),
+            ..Step::default()
         });
         self
     }
 
-    /// Names the cluster in which the last step runs.
-    pub(super) fn at(mut self, location: &str) -> Self {
+    /// Adds a step that runs in `peer`, or here if that is empty.
+    pub(super) fn with_step_in(self, peer: &str, command: Command<'_>, remark: &str) -> Self {
+        let purpose = if peer.is_empty() { "Here:".to_owned() } else { format!("On {peer}:") };
+        self.with_step(&purpose, command, remark).in_peer(peer)
+    }
+
+    /// Records that the last step runs in `peer`, which its purpose already says.
+    pub(super) fn in_peer(mut self, peer: &str) -> Self {
         if let Some(step) = self.steps.last_mut() {
-            step.location = location.to_owned();
+            peer.clone_into(&mut step.peer);
         }
         self
     }
 
-    /// Appends the details and steps of `other`, skipping duplicates.
-    pub(super) fn merge(mut self, other: Self) -> Self {
+    /// Names the cluster in which the last step runs: `peer`, or this one if that is empty.
+    pub(super) fn at(mut self, peer: &str) -> Self {
+        if let Some(step) = self.steps.last_mut() {
+            step.location = if peer.is_empty() { "here".to_owned() } else { format!("on {peer}") };
+        }
+        self.in_peer(peer)
+    }
+
+    /// Appends `other`, skipping duplicates. The steps of another cause become details.
+    pub(super) fn merge(mut self, mut other: Self, is_same_cause: bool) -> Self {
+        other.steps.retain(|it| !self.steps.contains(it));
+        if is_same_cause {
+            self.steps.append(&mut other.steps);
+        }
+        other.details.extend(other.steps.iter().map(describe_step));
         for detail in other.details {
             if !self.details.contains(&detail) {
                 self.details.push(detail);
-            }
-        }
-        for step in other.steps {
-            if !self.steps.contains(&step) {
-                self.steps.push(step);
             }
         }
         self
     }
 }
 
-/// Merges reports. The first summary leads the result, and the others become details.
-pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
+/// Returns `true` if `step` runs `command` in this cluster, with any further flags.
+pub(super) fn runs_here(step: &Step, command: Command<'_>) -> bool {
+    step.credential.is_some()
+        && step.peer.is_empty()
+        && step.host.is_empty()
+        && step.command.starts_with(&command.to_string())
+}
+
+/// Formats a step as a part of a sentence.
+pub(super) fn describe_step(step: &Step) -> String {
+    let command = match step.remark.as_str() {
+        "" => format!("`{}`", step.command),
+        remark => format!("`{}` ({remark})", step.command),
+    };
+    let parts = [&step.purpose, &step.location, &command].map(String::as_str);
+    parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+/// Merges reports. The first cause gives the summary and the steps, and the others become details.
+pub(super) fn merge_reports(reports: impl Iterator<Item = (report::Code, Report)>) -> Report {
     let mut merged = Report::default();
-    for mut report in reports {
+    let mut first = None;
+    for (code, mut report) in reports {
         if merged.summary.is_empty() {
             merged.summary.clone_from(&report.summary);
-        } else if !report.summary.is_empty() && !merged.summary.ends_with(&report.summary) {
+            first = Some(code.clone());
+        }
+        let is_new = !merged.summary.ends_with(&report.summary);
+        if is_new {
             report.details.insert(0, format!("Also, {}.", report.summary));
         }
-        merged = merged.merge(report);
+        merged = merged.merge(report, !is_new && first == Some(code));
     }
     merged
 }
@@ -131,10 +176,16 @@ pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Find
     let mut caveats: Vec<String> = caveats.cloned().collect();
     if verdict == Verdict::Impaired {
         conclusive.sort_by_key(|(it, _)| {
-            (is_informational(it), std::cmp::Reverse(effect_on_calls(it).severity()))
+            // A suspension is first on every call's path, even if it is only a warning.
+            let is_open = code(it) != report::Code::TermsSuspended;
+            // A call names the cause of an unhealthy import, also while it is idle.
+            let is_call = matches!(it, Finding::CallsFailed { .. });
+            let effect = if is_call { report::Status::Broken } else { effect_on_calls(it) };
+            (is_open, is_informational(it), std::cmp::Reverse(effect.severity()))
         });
     }
     let (findings, reports): (Vec<_>, Vec<_>) = conclusive.into_iter().chain(inconclusive).unzip();
+    let reports = findings.iter().map(code).zip(reports);
     let mut report = if verdict == Verdict::Ok {
         let mut healthy = render_healthy(context);
         if findings.iter().any(needs_action) {
@@ -142,23 +193,25 @@ pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Find
         }
         caveats.insert(0, healthy.summary);
         caveats.dedup();
-        reports.into_iter().fold(Report { summary: caveats.join("; "), ..healthy }, Report::merge)
+        let first = findings.iter().find(|it| needs_action(it));
+        let first = first.or_else(|| findings.iter().find(|it| !is_informational(it))).map(code);
+        let start = Report { summary: caveats.join("; "), ..healthy };
+        reports.fold(start, |all, (code, it)| all.merge(it, first == Some(code)))
     } else {
-        merge_reports(reports.into_iter())
+        merge_reports(reports)
     };
     if verdict == Verdict::Broken {
         if let Some(millis) = context.broken_for_ms.filter(|millis| *millis >= 1_000) {
             report.summary += &format!(", for {}", Elapsed(millis));
         }
         let is_gateway_cut_off = findings.iter().any(|finding| {
-            is_at_gateway_proxy(finding)
-                || super::status::code(finding) == report::Code::TunnelHubUnreachable
+            is_at_gateway_proxy(finding) || code(finding) == report::Code::TunnelHubUnreachable
         });
         report.details.extend(connection::imports_notice(context, is_gateway_cut_off));
         if context.is_dialer && !findings.iter().any(is_at_gateway_proxy) {
             report.details.extend(connection::new_token_notice(&findings, context));
-            let command = context.local_command("retry");
-            report = report.with_step("After fixing the cause:", command, "skips the backoff");
+            let command = context.local_command(PeeringVerb::Retry);
+            report = report.with_step(AFTER_REPAIR, command, "skips the backoff");
         }
     }
     (report, findings)
@@ -167,7 +220,7 @@ pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Find
 /// Returns `true` for a fault of a site's HTTP proxy, after whose repair the gateway redials.
 fn is_at_gateway_proxy(finding: &Finding) -> bool {
     matches!(
-        super::status::code(finding),
+        code(finding),
         report::Code::TunnelProxyUnreachable
             | report::Code::TunnelProxyUnauthorized
             | report::Code::TunnelProxyRefused

@@ -1,7 +1,9 @@
 //! Findings about a CA or a stream secret that more than one cluster can use.
 
+use std::collections::BTreeMap;
+
 use model::{
-    Str,
+    PeerName, Str,
     peering::{Finding, TrustBundle},
     tenancy::DEFAULT,
 };
@@ -11,12 +13,51 @@ use super::{
     DiagnosisInput, Findings,
     report::{Report, join_names},
 };
+use crate::commands::PeeringVerb;
 
-pub(super) fn add_findings(
-    reader: &Reader<'_>,
-    input: &DiagnosisInput<'_>,
-    found: &mut Findings<'_>,
-) {
+/// The peers of one partition whose trust domain is used more than once. Those of other partitions
+/// are left out, because the caller may not be allowed to know them.
+#[derive(Debug, Default)]
+pub(super) struct SharedCas {
+    /// Each with `true` if it spans clusters.
+    all: Vec<(SharedCa, bool)>,
+    /// By case-folded name.
+    identities: BTreeMap<PeerName, Identity>,
+    holders: BTreeMap<Identity, Vec<PeerName>>,
+}
+
+/// The identity of a cluster, from its certificate.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Identity {
+    /// A position in [`SharedCas::all`].
+    ca: usize,
+    datacenter: Str,
+    partition: String,
+}
+
+impl SharedCas {
+    pub(super) fn read(reader: &Reader<'_>, local_partition: &Str) -> Self {
+        let mut this = Self::default();
+        for mut ca in SharedCa::read_all(reader) {
+            let spans_clusters = ca.spans_clusters();
+            ca.peers.retain(|(bundle, _)| bundle.partition == *local_partition);
+            ca.former.retain(|it| it.partition == *local_partition);
+            for (bundle, datacenter) in &ca.peers {
+                let identity = Identity {
+                    ca: this.all.len(),
+                    datacenter: datacenter.clone(),
+                    partition: partition(bundle).to_ascii_lowercase(),
+                };
+                this.identities.insert(bundle.peer_name.folded(), identity.clone());
+                this.holders.entry(identity).or_default().push(bundle.peer_name.clone());
+            }
+            this.all.push((ca, spans_clusters));
+        }
+        this
+    }
+}
+
+pub(super) fn add_findings(input: &DiagnosisInput<'_>, found: &mut Findings<'_>) {
     let peering = &input.row.peering;
     let peer = &peering.name;
     let secrets = input.store.peering_secrets(&peering.id);
@@ -26,67 +67,56 @@ pub(super) fn add_findings(
         ));
         found.add(Finding::PreviousSecretInUse, false, report);
     }
-    for ca in SharedCa::read_all(reader) {
-        // Name only the peers of this partition, because the caller may not be allowed to know
-        // those of other partitions.
-        let visible = ca.peers.iter().filter(|(bundle, _)| bundle.partition == peering.partition);
-        let (this, others): (Vec<_>, Vec<_>) =
-            visible.partition(|(bundle, _)| bundle.peer_name.matches(&peering.name));
-        let Some((bundle, datacenter)) = this.first() else { continue };
-        if ca.spans_clusters() {
-            let former = ca.former.iter().filter(|it| it.partition == peering.partition);
-            let former = former.map(|it| Str::from(format!("the former peer {}", it.name)));
-            let peers = others.iter().map(|(other, _)| other.peer_name.as_shared().clone());
-            let peers: Vec<Str> = peers.chain(former).collect();
-            let mut names: Vec<&str> = peers.iter().map(|name| &**name).collect();
-            names.extend(ca.is_local.then_some("this cluster"));
-            names.extend(names.is_empty().then_some("a peer of another partition"));
-            let report = Report::new(format!("it shares a CA with {}", join_names(names.iter())));
-            found.add_with_remedy(
-                Finding::SharedCa { peers, is_local: ca.is_local },
-                false,
-                report,
-            );
-            if datacenter.is_empty()
-                || (ca.is_local && datacenter.eq_ignore_ascii_case(input.local_name))
-            {
-                let report = Report::new(format!("calls from {peer} cannot be attributed to it")).with_detail(
+    let shared = &input.overview.shared_cas;
+    let Some(identity) = shared.identities.get(&peer.folded()) else { return };
+    let datacenter = &identity.datacenter;
+    if let Some((ca, true)) = shared.all.get(identity.ca) {
+        let former = ca.former.iter().map(|it| Str::from(format!("the former peer {}", it.name)));
+        let others = ca.peers.iter().filter(|(other, _)| !other.peer_name.matches(peer));
+        let peers = others.map(|(other, _)| other.peer_name.as_shared().clone());
+        let peers: Vec<Str> = peers.chain(former).collect();
+        let mut names: Vec<&str> = peers.iter().map(|name| &**name).collect();
+        names.extend(ca.is_local.then_some("this cluster"));
+        names.extend(names.is_empty().then_some("a peer of another partition"));
+        let report = Report::new(format!("it shares a CA with {}", join_names(names.iter())));
+        found.add_with_remedy(Finding::SharedCa { peers, is_local: ca.is_local }, false, report);
+        if datacenter.is_empty()
+            || (ca.is_local && datacenter.eq_ignore_ascii_case(input.local_name))
+        {
+            let report = Report::new(format!("calls from {peer} cannot be attributed to it")).with_detail(
                     "It shares a CA, and its datacenter is unknown or has this cluster's name. Give \
                      it a datacenter name of its own, and establish the peering again.",
                 );
-                found.add(Finding::UnidentifiablePeer, true, report);
-            }
+            found.add(Finding::UnidentifiablePeer, true, report);
         }
-        let alike = others.iter().filter(|(other, its_datacenter)| {
-            its_datacenter == datacenter && partition(other).eq_ignore_ascii_case(partition(bundle))
-        });
-        let peers: Vec<Str> = alike.map(|(other, _)| other.peer_name.clone().into()).collect();
-        if !peers.is_empty() {
-            let names = join_names(peers.iter());
-            let report = Report::new(format!(
-                "its services cannot be told apart from those of {names}"
-            ))
-            .with_detail(
-                "They have one trust domain, datacenter and partition, so an intention for one \
+    }
+    let alike = shared.holders.get(identity).into_iter().flatten().filter(|it| !it.matches(peer));
+    let peers: Vec<Str> = alike.map(|other| other.as_shared().clone()).collect();
+    if !peers.is_empty() {
+        let names = join_names(peers.iter());
+        let report =
+            Report::new(format!("its services cannot be told apart from those of {names}"))
+                .with_detail(
+                    "They have one trust domain, datacenter and partition, so an intention for one \
                  admits all. Unless they are one cluster, rename a datacenter and peer again.",
-            );
-            found.add(Finding::IndistinguishablePeers { peers }, false, report);
-        }
+                );
+        found.add(Finding::IndistinguishablePeers { peers }, false, report);
     }
 }
 
 pub(super) fn add_competing_dialers(reason: &str, found: &mut Findings<'_>) {
     let context = found.context;
     let (location, generate) = if context.is_dialer {
-        let command = context.remote_command("generate-token");
-        (format!("on {}", context.peer), format!("{command} -name {}", context.local_name))
+        let command = context.remote_command(PeeringVerb::GenerateToken, "NAME");
+        (context.peer, command)
     } else {
-        ("here".to_owned(), context.local_command("generate-token"))
+        ("", context.local_command(PeeringVerb::GenerateToken))
     };
     let report = Report::new("two clusters appear to use this peering's secret".into())
         .with_detail(format!("Reason: {reason}."))
+        .with_lines(context.is_dialer.then(|| context.unknown_name_notice()))
         .with_step("For a new token:", generate, "")
-        .at(&location);
+        .at(location);
     found.add_with_remedy(Finding::CompetingDialers { reason: reason.to_owned() }, true, report);
 }
 

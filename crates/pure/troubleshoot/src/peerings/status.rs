@@ -3,9 +3,14 @@
 //! Scripts depend on the verdict and on its exit code, so an inconclusive finding changes neither.
 //! It does change what an operator is shown.
 
-use model::peering::{Diagnosis, Finding, Verdict};
+use model::peering::{Diagnosis, Finding, Step, Verdict};
 
-use crate::report::{self, Code, Status};
+use super::report::{AFTER_REPAIR, describe_step, runs_here};
+use crate::{
+    basis::Basis,
+    commands::Command,
+    report::{self, Code, Remedy, Status},
+};
 
 /// Returns the status of a peering, which is `Ok` only if it has no finding that needs attention.
 pub fn status(diagnosis: &Diagnosis) -> Status {
@@ -14,7 +19,7 @@ pub fn status(diagnosis: &Diagnosis) -> Status {
         _ => !is_informational(finding),
     };
     let findings = diagnosis.findings.iter().filter(needs_attention);
-    match (diagnosis.verdict, findings.map(severity).fold(Status::Ok, Status::worse)) {
+    match (diagnosis.verdict, findings.map(harm).fold(Status::Ok, Status::worse)) {
         (Verdict::Broken | Verdict::Ended | Verdict::Missing, _)
         | (Verdict::Impaired, Status::Broken) => Status::Broken,
         (Verdict::Impaired | Verdict::Waiting, _) | (Verdict::Ok, Status::Broken) => {
@@ -37,21 +42,59 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
                     | Finding::ExportedToUnknownPeer { .. }
             )
     });
-    let worst = open.rev().max_by_key(|it| severity(it).severity())?;
+    // A finding that is broken only if calls fail must not hide one that is broken by itself.
+    let worst = open.rev().max_by_key(|it| {
+        let status = severity(it);
+        (status.severity(), Basis::of_peering(&code(it)).alone(status).severity())
+    })?;
     let is_broken = severity(worst) == Status::Broken && !diagnosis.verdict.is_healthy();
     // The text of the diagnosis leads with failing pairs, which would hide a mere warning.
     let fails = |it: &Finding| matches!(it, Finding::CallsFailed { is_broken: true, .. });
-    if !is_broken && diagnosis.findings.iter().any(fails) {
+    if !is_broken && diagnosis.verdict == Verdict::Impaired && diagnosis.findings.iter().any(fails)
+    {
         return None;
     }
     let summary = format!("peering with {}: {}", diagnosis.name, diagnosis.summary);
-    let steps = diagnosis.steps.iter().map(|step| {
-        let parts = [&step.purpose, &step.location, &step.command].map(String::as_str);
-        parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ")
-    });
-    let details = diagnosis.details.iter().cloned().chain(steps).collect();
-    let finding = report::Finding { details, ..report::Finding::new(code(worst), summary) };
+    let advice = code(worst).advice();
+    let evidence = diagnosis.details.iter().filter(|it| **it != advice).cloned();
+    let steps: Vec<&Step> =
+        diagnosis.steps.iter().filter(|it| !runs_here(it, Command::Doctor)).collect();
+    let is_general =
+        diagnosis.details.contains(&advice) || steps.iter().all(|it| it.purpose == AFTER_REPAIR);
+    let mut finding = report::Finding::new(code(worst), summary).evidence_lines(evidence);
+    finding.remedy = remedy(is_general.then_some(advice), &steps);
     Some(finding.with_status(if is_broken { Status::Broken } else { Status::Warning }))
+}
+
+/// Turns the steps of the first purpose into commands. The others are alternatives, and stay text.
+/// So do all steps if they run in several places or have a placeholder.
+fn remedy(advice: Option<String>, steps: &[&Step]) -> Remedy {
+    let mut remedy = Remedy::default();
+    let mut introduction = None;
+    if let Some(first) = steps.first()
+        && steps.iter().all(|it| {
+            it.credential.is_some()
+                && (&it.peer, &it.host) == (&first.peer, &first.host)
+                && !it.command.contains(model::error_phrase::UNKNOWN_PEER_NAME)
+        })
+    {
+        let own =
+            steps.iter().take_while(|it| it.purpose.is_empty() || it.purpose == first.purpose);
+        // A remark between two commands is something that the operator does by hand.
+        let is_manual = !first.remark.is_empty() && own.clone().count() > 1;
+        if !is_manual {
+            let credential = own.clone().filter_map(|it| it.credential).max().unwrap_or_default();
+            remedy.set_received(own.map(|it| it.command.clone()).collect(), credential);
+            remedy.peer.clone_from(&first.peer);
+            remedy.host.clone_from(&first.host);
+            let is_place = |it: &str| matches!(it, "" | "Here:") || it.starts_with("On ");
+            introduction = (!is_place(&first.purpose)).then(|| first.purpose.clone());
+        }
+    }
+    let others = steps.iter().skip(remedy.commands().len()).map(|it| describe_step(it) + ".");
+    let sentences: Vec<String> = advice.into_iter().chain(others).chain(introduction).collect();
+    remedy.text = sentences.join(" ");
+    remedy
 }
 
 /// Returns the word that follows the peer's name in `consul peering doctor`: the verdict if that
@@ -71,6 +114,7 @@ pub fn effect_on_calls(finding: &Finding) -> Status {
         Finding::CallsFailed { is_broken: false, .. } | Finding::Coded { is_broken: false, .. } => {
             Status::Warning
         }
+        Finding::CallsFailed { .. } => Status::Broken,
         Finding::NoMeshGateway => Status::Ok,
         _ => code(finding).statuses().first().copied().unwrap_or_default(),
     }
@@ -86,6 +130,14 @@ fn severity(finding: &Finding) -> Status {
         | Finding::QuotaExceeded { .. } => Status::Warning,
         _ => effect_on_calls(finding),
     }
+}
+
+/// Lowers a risk as `consul doctor` does. A closed peering is not lowered, because its diagnosis
+/// does not list the calls that fail.
+fn harm(finding: &Finding) -> Status {
+    let basis = Basis::of_peering(&code(finding));
+    let is_risk = basis == Basis::Risk && !matches!(finding, Finding::CallsFailed { .. });
+    if is_risk { basis.alone(severity(finding)) } else { severity(finding) }
 }
 
 pub(super) fn needs_action(finding: &Finding) -> bool {
@@ -139,7 +191,9 @@ pub fn code(finding: &Finding) -> Code {
         Finding::ImportsUncallable { .. } => Code::EndpointsUnhealthy,
         Finding::CallsDegraded { .. } => Code::EndpointsDegraded,
         Finding::CallsUnchecked { .. } => Code::DestinationUnchecked,
-        Finding::CallsFailed { .. } => Code::TrafficFailing,
+        Finding::CallsFailed { cause, .. } => {
+            cause.as_deref().map_or(Code::TrafficFailing, Code::decode)
+        }
         Finding::CallsRestricted { .. } => Code::IntentionRestricted,
         Finding::ImportsOutsideMesh { .. } | Finding::UpstreamsNotImported { .. } => {
             Code::ImportMissing

@@ -121,6 +121,7 @@ impl Fixture {
         });
         diagnose(&DiagnosisInput {
             store: &self.store,
+            overview: &self.overview(),
             row: &row,
             probe,
             address_problems: vec!["the token names 127.0.0.1:8503 only".to_owned()],
@@ -132,6 +133,10 @@ impl Fixture {
             default_allow: false,
             now: Timestamp::from_millis(NOW_MS),
         })
+    }
+
+    fn overview(&self) -> Overview {
+        Overview::read(&self.store, &self.leader, &"default".into(), &"dc2".into())
     }
 
     fn diagnose_dial_failure(&self, cause: Finding) -> Diagnosis {
@@ -172,16 +177,12 @@ fn distinguishes_connection_refused_from_timeout() {
         )
     );
     assert_eq!(
-        diagnosis.details[1],
+        diagnosis.details[2],
         "Until it reconnects, 1 service is served as it was 2 min 46 s ago: web."
     );
     assert_eq!(
         suggested_commands(&diagnosis),
-        [
-            "consul members",
-            "addresses { grpc_tls = \"10.9.0.1\" }",
-            "consul peering retry -name cluster-a"
-        ]
+        ["consul members", "consul peering retry -name cluster-a"]
     );
     let both = [ADDRESS, "10.9.0.1:8502"]
         .map(|address| Finding::ConnectionRefused { address: address.into() })
@@ -190,7 +191,7 @@ fn distinguishes_connection_refused_from_timeout() {
         fixture.diagnose("cluster-a", PeeringState::Failing, ConnectionProbe::DialFailed(both));
     assert_eq!(both.summary, diagnosis.summary);
     assert_eq!(
-        both.details[1],
+        both.details[2],
         "Also, nothing is listening at 10.9.0.1:8502 (connection refused)."
     );
     assert_eq!(both.details.len(), diagnosis.details.len() + 1, "{both:?}");
@@ -235,7 +236,7 @@ fn clock_skew_reports_both_times() {
         diagnosis.details[0],
         "The certificate of 10.9.0.1:8503 is not valid before 2026-12-20 15:56 UTC; the local time is 2026-12-18 15:58 UTC."
     );
-    assert_eq!(suggested_commands(&diagnosis)[0], "timedatectl");
+    assert!(diagnosis.details.concat().contains("timedatectl"));
 }
 
 #[test]
@@ -254,9 +255,9 @@ fn remotely_deleted_peering_suggests_delete_or_reestablish() {
             .contains(&"Services imported from it are still served here: web.".to_owned())
     );
     let remedies = [
-        "consul peering delete -name cluster-a",
-        "consul peering generate-token -name dc2 > token",
+        "consul peering generate-token -name NAME > token",
         "consul peering establish -name cluster-a -peering-token @token",
+        "consul peering delete -name cluster-a",
     ];
     assert_eq!(suggested_commands(&diagnosis), remedies);
     let diagnosis =
@@ -266,6 +267,49 @@ fn remotely_deleted_peering_suggests_delete_or_reestablish() {
         (Verdict::Ended, "cluster-a has deleted this peering")
     );
     assert_eq!(suggested_commands(&diagnosis), remedies);
+}
+
+#[test]
+fn foreign_certificate_is_remedied_by_an_exemption_from_inspection() {
+    let cause = Finding::UntrustedCertificate { address: ADDRESS.into(), reason: "issuer".into() };
+    let diagnosis = Fixture::new().diagnose_dial_failure(cause);
+    assert_eq!(suggested_commands(&diagnosis), ["consul peering retry -name cluster-a"]);
+    assert!(finding(&diagnosis).unwrap().remedy.text.starts_with("Exempt"));
+}
+
+#[test]
+fn steps_become_commands_only_if_they_have_one_known_place() {
+    let fixture = Fixture::new();
+    let at = |state| fixture.diagnose("cluster-b", state, ConnectionProbe::AwaitingDialer);
+    let mut down = at(PeeringState::Failing);
+    let remedy = finding(&down).unwrap().remedy;
+    assert_eq!(remedy.commands(), ["consul peering doctor"]);
+    assert_eq!(remedy.peer, "cluster-b");
+    // Release 0.5.0 sends neither field.
+    down.steps[0].peer.clear();
+    down.steps[0].credential = None;
+    for diagnosis in [down, at(PeeringState::Pending), at(PeeringState::Terminated)] {
+        let remedy = finding(&diagnosis).unwrap().remedy;
+        assert!(remedy.commands().is_empty(), "{remedy:?}");
+        assert!(remedy.text.contains(&diagnosis.steps[0].command), "{remedy:?}");
+    }
+}
+
+#[test]
+fn steps_are_those_of_the_first_cause_and_never_this_report() {
+    use crate::report::{Code, Finding as Hop};
+
+    let store = Fixture::new().store;
+    let command = |verb| peering_command(&store, verb, "default", "a");
+    let hops = [
+        Hop::new(Code::PeeringDown, "down").command(command(PeeringVerb::Doctor)),
+        Hop::new(Code::PeeringDown, "").command(command(PeeringVerb::Retry)),
+        Hop::new(Code::TermsSuspended, "").command(command(PeeringVerb::Resume)),
+    ];
+    let merged = report::merge_reports(hops.iter().map(|it| (it.code.clone(), Report::of(it))));
+    let steps: Vec<_> = merged.steps.iter().map(|it| it.command.as_str()).collect();
+    assert_eq!(steps, ["consul peering retry -name a"]);
+    assert_eq!(merged.details, ["Here: `consul peering resume -name a`"]);
 }
 
 #[test]
@@ -392,6 +436,7 @@ fn commands_include_partition_of_each_side() {
     }});
     let diagnosis = diagnose(&DiagnosisInput {
         store: &Fixture::new().store,
+        overview: &Fixture::new().overview(),
         row: &serde_json::from_value(row).unwrap(),
         probe: ConnectionProbe::AwaitingDialer,
         address_problems: Vec::new(),
@@ -404,9 +449,9 @@ fn commands_include_partition_of_each_side() {
         now: Timestamp::from_millis(NOW_MS),
     });
     let remedies = [
-        "consul peering delete -partition team -name cluster-a",
-        "consul peering generate-token -partition 'far; away' -name dc2 > token",
+        "consul peering generate-token -partition 'far; away' -name NAME > token",
         "consul peering establish -partition team -name cluster-a -peering-token @token",
+        "consul peering delete -partition team -name cluster-a",
     ];
     assert_eq!(suggested_commands(&diagnosis), remedies);
 }
@@ -437,7 +482,7 @@ fn commands_name_default_partition_when_others_exist() {
     let diagnosis =
         fixture.diagnose("cluster-a", PeeringState::Terminated, ConnectionProbe::AwaitingDialer);
     assert_eq!(
-        suggested_commands(&diagnosis)[0],
+        suggested_commands(&diagnosis)[2],
         "consul peering delete -partition default -name cluster-a"
     );
 }
@@ -445,9 +490,8 @@ fn commands_name_default_partition_when_others_exist() {
 #[test]
 fn commands_quote_peer_supplied_address() {
     let address = "a;$(b):8503".into();
-    let reason = "unknown".into();
-    let diagnosis = Fixture::new().diagnose_dial_failure(Finding::NoSuchHost { address, reason });
-    assert_eq!(suggested_commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
+    let diagnosis = Fixture::new().diagnose_dial_failure(Finding::ConnectTimeout { address });
+    assert_eq!(suggested_commands(&diagnosis)[1], "nc -vz -w 5 'a;$(b)' 8503");
 }
 
 #[test]

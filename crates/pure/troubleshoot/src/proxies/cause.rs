@@ -10,9 +10,11 @@ use model::{
     mesh::proxy_status::{ConfigState, ProxyStatus, StreamDenial},
 };
 use serde::{Deserialize, Serialize};
-use syntax::shell::quoted;
 
-use crate::commands::tenancy_flag;
+use crate::{
+    commands::{Command, Scope},
+    report::Remedy,
+};
 
 /// The reason that a proxy does not run its configuration. The variants' names are part of the
 /// protocol between peers.
@@ -143,7 +145,7 @@ impl Cause {
             }
             Self::PortInUse => {
                 "Free the port, or register another local_bind_port for an upstream, or another \
-                 port for the proxy."
+                 port for the proxy. `sudo ss -ltnp` on that node names the program that has it."
             }
             Self::DuplicateAddress => {
                 "Two of its listeners have the same address. Give each upstream its own \
@@ -203,23 +205,22 @@ pub(super) fn lacks_listener_permission(status: &ProxyStatus) -> bool {
 
 /// Returns the commands that create a token for a sidecar of `service`, or for the gateway of that
 /// name.
-pub fn token_commands(kind: &ServiceKind, tenancy: &Tenancy, service: &str) -> Vec<String> {
-    let flags = tenancy_flag("partition=", &tenancy.partition)
-        + &tenancy_flag("namespace=", &tenancy.namespace);
-    let token = format!("consul acl token create{flags} -service-identity={}", quoted(service));
+pub fn token_commands(kind: &ServiceKind, tenancy: &Tenancy, service: &str) -> Remedy {
+    let scope = Scope::new(&tenancy.partition, &tenancy.namespace);
     let rules = match kind {
-        ServiceKind::MeshGateway => r#"mesh = "write" peering = "read""#,
-        ServiceKind::ApiGateway => r#"mesh = "read""#,
-        ServiceKind::TerminatingGateway => {
-            return vec![token + " -service-identity=EACH_LINKED_SERVICE"];
-        }
-        _ => return vec![token],
+        ServiceKind::MeshGateway => Some(r#"mesh = "write" peering = "read""#),
+        ServiceKind::ApiGateway => Some(r#"mesh = "read""#),
+        _ => None,
     };
-    let policy = format!("{}-permissions", kind.as_str());
-    vec![
-        format!("consul acl policy create{flags} -name={policy} -rules={}", quoted(rules)),
-        format!("{token} -policy-name={policy}"),
-    ]
+    let policy = rules.map(|_| format!("{}-permissions", kind.as_str())).unwrap_or_default();
+    let mut remedy = Remedy::default();
+    if let Some(rules) = rules {
+        remedy.push(Command::CreatePolicy { scope, name: &policy, rules });
+    }
+    let mut services = vec![service];
+    services.extend((*kind == ServiceKind::TerminatingGateway).then_some("EACH_LINKED_SERVICE"));
+    remedy.push(Command::CreateToken { scope, services: &services, policy: &policy });
+    remedy
 }
 
 #[cfg(test)]

@@ -55,12 +55,12 @@ pub fn certificates(certs: &Value, now: &str) -> Finding {
     let all =
         |kind: &'static str| items(&certs["certificates"]).flat_map(move |one| items(&one[kind]));
     if all("cert_chain").next().is_none() {
-        return Finding::new(Code::CertificateMissing, "No certificates found").with_remedy();
+        return Finding::new(Code::CertificateMissing, "No certificates found");
     }
     for (kind, name) in [("cert_chain", "Certificate chain"), ("ca_cert", "CA certificate")] {
         if all(kind).any(|one| is_before(text(&one["expiration_time"]), now)) {
             let summary = format!("{name} is expired");
-            return Finding::new(Code::CertificateExpired, summary).with_remedy();
+            return Finding::new(Code::CertificateExpired, summary);
         }
     }
     Finding::new(Code::Certificate, "Certificates are valid")

@@ -5,17 +5,23 @@ use std::cmp::Reverse;
 use model::{
     Elapsed, Timestamp,
     mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus},
+    tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
+use syntax::shell::quoted;
 
 use super::cause::{Cause, lacks_listener_permission};
-use crate::report::{Code, Finding, Status};
+use crate::{
+    commands::{Command, Scope},
+    report::{Code, Finding, Remedy, Status},
+};
 
 /// Divisor of a leaf certificate's lifetime that gives the remaining time below which its renewal
 /// is overdue. Renewal normally happens while at least a tenth of the lifetime is left.
 const OVERDUE_DIVISOR: i64 = 20;
 const HOST_GATEWAY_ADVICE: &str = "If `consul cluster init` or `join` set it up, repeat that \
-    command on its node, which starts it with the saved token and HTTP proxy.";
+    command or run `sudo systemctl restart consul-gateway`, which starts it with the saved token \
+    and HTTP proxy. Otherwise start it by hand, with HTTPS_PROXY if it needs a proxy.";
 const DATAPLANE_ADVICE: &str = "If this lasts for a minute, see the log of its consul-dataplane, \
     which must reach the servers' gRPC port.";
 
@@ -37,13 +43,16 @@ pub(super) struct Facts<'a> {
     pub(super) silence: Option<Silence>,
     pub(super) age: Option<Elapsed>,
     pub(super) passes_checks: bool,
-    /// Arguments of `consul connect envoy` and `consul connect proxy`.
-    pub(super) start_arguments: String,
-    pub(super) is_mesh_gateway: bool,
+    pub(super) id: &'a str,
+    /// Empty if only the proxy's ID and status are known.
+    pub(super) node: &'a str,
+    pub(super) scope: Scope<'a>,
+    /// A kind such as `mesh`, or empty for a sidecar.
+    pub(super) gateway: &'a str,
     pub(super) is_agentless: bool,
     /// The service that a sidecar represents, or a gateway's own name.
     pub(super) service: &'a str,
-    pub(super) token_commands: &'a dyn Fn() -> Vec<String>,
+    pub(super) token_commands: &'a dyn Fn() -> Remedy,
 }
 
 /// Returns the time from `earlier` to `later`, or zero if they are reversed.
@@ -58,18 +67,18 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     let mut findings = vec![explained_configuration(facts, status)];
     findings.extend(status.leaf.and_then(|leaf| leaf_expiry(facts.subject, leaf, now)));
     let is_new = |warning: &&String| {
-        status.problem.as_ref() != Some(*warning) && !findings[0].details.contains(warning)
+        status.problem.as_ref() != Some(*warning) && !findings[0].evidence.contains(warning)
     };
     let warnings: Vec<String> = status.warnings.iter().filter(is_new).cloned().collect();
     if !warnings.is_empty() {
         let summary = format!("{} has settings that do not take effect", facts.subject);
         let finding = Finding::new(Code::ProxyUnsupported, summary);
-        findings.push(Finding { details: warnings, ..finding }.with_remedy());
+        findings.push(finding.evidence_lines(warnings));
     }
     if !status.hidden_upstreams.is_empty() {
         let hidden = status.hidden_upstreams.join(", ");
         let summary = format!("the token of {} may not read {hidden}", facts.subject);
-        findings.push(Finding::new(Code::ProxyUpstreamHidden, summary).with_remedy());
+        findings.push(Finding::new(Code::ProxyUpstreamHidden, summary));
     }
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     findings
@@ -86,12 +95,12 @@ fn silence(facts: &Facts<'_>) -> Finding {
     let summary = format!("the status of {} is unknown: {cause}", facts.subject);
     let last = facts.last_report.zip(facts.age);
     let last = last.map(|(last, age)| format!("Last reported {age} ago: {}.", last.state));
-    advise(facts, Finding { details: last.into_iter().collect(), ..Finding::new(code, summary) })
+    advise(facts, Finding::new(code, summary).evidence_lines(last))
 }
 
-/// Adds the remedy of the table, unless that is about an agent and the proxy has none.
+/// Names the node of the proxy's agent, or replaces the table's remedy if it has no agent.
 fn advise(facts: &Facts<'_>, finding: Finding) -> Finding {
-    if facts.is_agentless { finding.detail(DATAPLANE_ADVICE) } else { finding.with_remedy() }
+    if facts.is_agentless { finding.fix(DATAPLANE_ADVICE) } else { finding.on_host(facts.node) }
 }
 
 /// Evaluates the configuration, and adds the remedy for the cause of its failure.
@@ -100,49 +109,58 @@ fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     // Name no cause for a proxy that another agent configures, because it may work even if this
     // agent has denied its stream.
     let Some(cause) = Cause::of(status).filter(|_| finding.code != Code::ProxyUnmanaged) else {
-        return if finding.code == Code::ProxyClosed { finding.with_remedy() } else { finding };
+        return finding;
     };
     if let Some(defect) = cause.token_defect(facts.service) {
         let subject = facts.subject;
         if lacks_listener_permission(status) {
             let summary = format!("{subject} opens no listener: its token {defect}");
             finding = Finding::new(Code::ProxyTokenInsufficient, summary);
-            finding.details.clone_from(&status.warnings);
+            finding.evidence.clone_from(&status.warnings);
         } else if facts.is_agentless {
-            return finding.detail(format!("The token of the latest stream {defect}."));
+            return finding.evidence(format!("The token of the latest stream {defect}."));
         } else if matches!(status.state, ConfigState::NeverConnected | ConfigState::Disconnected) {
             let summary = format!("{subject} gets no configuration: its token {defect}");
             finding = Finding::new(Code::ProxyTokenRejected, summary);
         }
-        finding.commands.extend(cause.is_token().then(facts.token_commands).into_iter().flatten());
+        if cause.is_token() {
+            finding.remedy = (facts.token_commands)();
+        }
     }
-    finding.detail(cause.advice())
+    finding.fix(cause.advice())
+}
+
+/// Adds the remedy for a proxy that is not running.
+fn start(facts: &Facts<'_>, status: &ProxyStatus, finding: Finding) -> Finding {
+    let Facts { id, node, scope, gateway, service, .. } = *facts;
+    if facts.is_agentless {
+        return advise(facts, finding);
+    }
+    // A restarted agent does not know what a proxy ran, and Envoy would carry no tunnel.
+    let may_be_built_in = status.is_built_in() || status.software.is_empty();
+    let is_envoy = if gateway == "mesh" { !may_be_built_in } else { !status.is_built_in() };
+    let advice = match gateway {
+        "mesh" if may_be_built_in => HOST_GATEWAY_ADVICE.to_owned(),
+        "" if may_be_built_in && !node.is_empty() => {
+            let unit = quoted(&match scope.namespace {
+                None | Some("" | DEFAULT) => format!("consul-proxy@{service}"),
+                Some(namespace) => format!("consul-proxy@{namespace}.{service}"),
+            });
+            format!(
+                "Start it on that node, with `sudo systemctl restart {unit}` if it is installed \
+                 as a unit, and otherwise by hand."
+            )
+        }
+        _ if is_envoy => {
+            "Start it on that node, with -grpc-addr unless the gRPC port is 8502.".to_owned()
+        }
+        _ => "Start it on that node.".to_owned(),
+    };
+    finding.fix(advice).on_host(node).command(Command::StartProxy { scope, id, gateway, is_envoy })
 }
 
 fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
-    let Facts { subject, start_arguments, .. } = facts;
-    // A restarted agent does not know what a gateway ran, and Envoy would carry no tunnel.
-    let is_built_in = status.is_built_in() || (facts.is_mesh_gateway && status.software.is_empty());
-    let program = if is_built_in { "proxy" } else { "envoy" };
-    let start = format!("Start it on that node: consul connect {program} {start_arguments}");
-    let is_built_in_gateway = is_built_in && facts.is_mesh_gateway;
-    let start = if is_built_in_gateway {
-        vec![
-            HOST_GATEWAY_ADVICE.to_owned(),
-            format!("Otherwise: consul connect proxy {start_arguments}"),
-        ]
-    } else {
-        vec![start]
-    };
-    let options = if is_built_in_gateway {
-        "That command needs -token-file with ACLs, and HTTPS_PROXY for an outbound-only gateway \
-         behind a proxy. Envoy can replace it only in a cluster without tunnels."
-    } else if is_built_in {
-        "With ACLs, add -token-file: the token needs service:write on its service."
-    } else {
-        "Add -grpc-addr unless the agent's gRPC port is 8502. With ACLs, add -token-file: the \
-             token needs service:write on its service."
-    };
+    let subject = facts.subject;
     let severity = if status.problem_is_critical { Status::Broken } else { Status::Warning };
     let new = |code: Code, text: &str| Finding::new(code, format!("{subject} {text}"));
     let mut finding = match status.state {
@@ -150,31 +168,34 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             new(Code::ProxyNoCertificate, "runs, but waits for its certificate")
         }
         ConfigState::NeverConnected if facts.passes_checks => {
-            new(Code::ProxyUnmanaged, "passes its checks, but is not connected").with_remedy()
+            new(Code::ProxyUnmanaged, "passes its checks, but is not connected").on_host(facts.node)
         }
         ConfigState::NeverConnected => {
-            new(Code::ProxyNeverConnected, "has never connected to its agent")
-                .details(start)
-                .detail(options)
-                .detail("If it runs already, see its log.")
+            start(facts, status, new(Code::ProxyNeverConnected, "has never connected to its agent"))
         }
         ConfigState::Disconnected if facts.is_agentless => {
             advise(facts, new(Code::ProxyDisconnected, "is disconnected from the servers"))
         }
         ConfigState::Denied if facts.is_agentless => {
             new(Code::ProxyTokenRejected, "has a rejected token")
-                .detail("consul-dataplane logs in only when it starts, so restart it.")
+                .fix("consul-dataplane logs in only when it starts, so restart it.")
         }
-        ConfigState::Disconnected => new(Code::ProxyDisconnected, "is disconnected from its agent")
-            .detail("It has stopped, or runs without updates.")
-            .details(start)
-            .detail(options)
-            .detail("If it exits at once, its log gives the cause, such as a rejected token."),
+        ConfigState::Disconnected => {
+            start(facts, status, new(Code::ProxyDisconnected, "is disconnected from its agent"))
+                .evidence(if status.stopped {
+                    "It was told to stop. If its application still makes calls, they fail unseen. \
+                     For a longer stop, enable maintenance or deregister it."
+                } else {
+                    "It has stopped, or runs without updates."
+                })
+        }
         ConfigState::Denied => new(Code::ProxyTokenRejected, "has a rejected token"),
         // The built-in proxy rejects only a listener that it cannot open, which has no check.
         ConfigState::Rejected if status.is_built_in() => {
-            let details = status.last_rejection.iter().map(|one| one.message.clone()).collect();
-            return Finding { details, ..new(Code::ProxyRejected, "cannot listen") };
+            let errors = status.last_rejection.iter().map(|one| one.message.clone());
+            return new(Code::ProxyRejected, "cannot listen")
+                .evidence_lines(errors)
+                .on_host(facts.node);
         }
         ConfigState::Rejected => {
             // A rejected listener fails the calls to its upstream, so report it as broken although
@@ -184,7 +205,8 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             new(Code::ProxyRejected, "rejected its configuration").with_status(severity)
         }
         ConfigState::Unresponsive => {
-            new(Code::ProxyUnresponsive, "does not acknowledge its configuration").with_remedy()
+            new(Code::ProxyUnresponsive, "does not acknowledge its configuration")
+                .on_host(facts.node)
         }
         _ if status.problem.is_some() => {
             new(Code::ProxyClosed, "cannot serve a part of its configuration").with_status(severity)
@@ -193,7 +215,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             advise(facts, new(Code::ProxyPending, "may not run its latest configuration"))
         }
         ConfigState::Unconfirmed => {
-            new(Code::ProxyUnconfirmed, "does not confirm its configuration").with_remedy()
+            new(Code::ProxyUnconfirmed, "does not confirm its configuration")
         }
         ConfigState::Current => {
             new(Code::Proxy, &format!("runs its current configuration ({})", status.software))
@@ -202,22 +224,22 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let rejection =
         status.last_rejection.as_ref().filter(|_| status.state == ConfigState::Rejected);
     if let Some(cause) = status.problem.as_ref().or_else(|| rejection.map(|one| &one.message)) {
-        finding.details.insert(0, cause.clone());
+        finding.evidence.insert(0, cause.clone());
     }
-    finding.details.extend(status.awaited_leaf.iter().map(|error| format!("Last error: {error}")));
+    finding.evidence.extend(status.awaited_leaf.iter().map(|error| format!("Last error: {error}")));
     if let Some(server) = &status.server {
         let verb = if status.connected { "is" } else { "was last" };
         finding =
-            finding.detail(format!("It has no agent, and {verb} configured by server {server}."));
+            finding.evidence(format!("It has no agent, and {verb} configured by server {server}."));
     }
     if let Some(end) = status.draining_until {
-        finding = finding.detail(format!(
+        finding = finding.evidence(format!(
             "It is draining after a denial, a host's removal or a changed extension: open \
              connections can keep their access until {end}."
         ));
     }
     if status.withdrawn.is_some() {
-        finding = finding.detail(
+        finding = finding.evidence(
             "Its agent has removed it from the catalog, because the token that registered it is \
              rejected. Register it again with a valid token.",
         );
@@ -228,7 +250,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
 fn leaf_expiry(subject: &str, leaf: LeafValidity, now: Timestamp) -> Option<Finding> {
     let LeafValidity { valid_after, valid_before } = leaf;
     let remaining = valid_before.0.saturating_sub(now.0);
-    let finding = if remaining <= 0 {
+    Some(if remaining <= 0 {
         let ago = between(valid_before, now);
         let summary = format!("the leaf certificate of {subject} expired {ago} ago");
         Finding::new(Code::ProxyLeafExpired, summary)
@@ -238,8 +260,7 @@ fn leaf_expiry(subject: &str, leaf: LeafValidity, now: Timestamp) -> Option<Find
         Finding::new(Code::ProxyLeafExpiring, summary)
     } else {
         return None;
-    };
-    Some(finding.with_remedy())
+    })
 }
 
 #[cfg(test)]
@@ -257,11 +278,13 @@ mod tests {
             silence: None,
             age: Some(Elapsed(90_000)),
             passes_checks: false,
-            start_arguments: "-proxy-id p".into(),
-            is_mesh_gateway: false,
+            id: "p",
+            node: "n1",
+            scope: Scope::new("default", "shop"),
+            gateway: "",
             is_agentless: false,
             service: "web",
-            token_commands: &Vec::new,
+            token_commands: &Remedy::default,
         }
     }
 
@@ -299,7 +322,7 @@ mod tests {
         let awaited_leaf = Some("Vault is sealed".into());
         let status = ProxyStatus { awaited_leaf, ..ProxyStatus::default() };
         assert_eq!(worst(&status), (Status::Broken, "proxy.no-certificate".into()));
-        let text = evaluate(&facts(&status), NOW)[0].details.concat();
+        let text = evaluate(&facts(&status), NOW)[0].details().concat();
         assert!(text.contains("Vault is sealed") && !text.contains("Start it"), "{text}");
     }
 
@@ -310,7 +333,7 @@ mod tests {
         let status = ProxyStatus { problem, warnings, ..in_state(ConfigState::Current) };
         let findings = evaluate(&facts(&status), NOW).into_iter();
         let [closed, other] = [Code::ProxyClosed, Code::ProxyUnsupported].map(|it| it.advice());
-        let details: Vec<_> = findings.flat_map(|one| one.details).collect();
+        let details: Vec<_> = findings.flat_map(|one| one.details()).collect();
         assert_eq!(details, ["closed", closed.as_str(), "other", other.as_str()]);
     }
 
@@ -320,8 +343,20 @@ mod tests {
         for silence in [Silence::AgentFailed, Silence::Expired] {
             let findings = evaluate(&Facts { silence: Some(silence), ..facts(&status) }, NOW);
             assert_eq!(Status::of(&findings), Status::Unknown);
-            assert_eq!(findings[0].details[0], "Last reported 1 min 30 s ago: current.");
+            assert_eq!(findings[0].evidence[0], "Last reported 1 min 30 s ago: current.");
         }
+    }
+
+    #[test]
+    fn stopped_sidecar_is_started_by_its_unit_on_its_host() {
+        let status =
+            ProxyStatus { software: "built-in 1.0".into(), ..in_state(ConfigState::Disconnected) };
+        let remedy = evaluate(&facts(&status), NOW).swap_remove(0).remedy;
+        assert!(remedy.text.contains("consul-proxy@shop.web") && remedy.host == "n1", "{remedy:?}");
+        assert_eq!(
+            remedy.commands(),
+            ["consul connect proxy -proxy-id p -partition=default -namespace=shop"]
+        );
     }
 
     #[test]
@@ -332,8 +367,8 @@ mod tests {
             (ConfigState::Disconnected, "envoy 1.40.0", true),
         ] {
             let status = ProxyStatus { software: software.into(), ..in_state(state) };
-            let facts = Facts { is_mesh_gateway: true, ..facts(&status) };
-            let text = evaluate(&facts, NOW)[0].details.concat();
+            let facts = Facts { gateway: "mesh", ..facts(&status) };
+            let text = format!("{:?}", evaluate(&facts, NOW)[0].remedy);
             assert_eq!(text.contains("connect envoy"), is_envoy, "{text}");
             assert_eq!(text.contains("cluster init") && text.contains("HTTPS_PROXY"), !is_envoy);
         }
@@ -360,7 +395,7 @@ mod tests {
         assert_eq!(worst(&status).0, Status::Ok);
         (status.state, status.software) = (ConfigState::Rejected, "built-in 1.0".into());
         let findings = evaluate(&facts(&status), NOW);
-        assert!(findings[0].is_broken() && findings[0].details[0] == "in use");
+        assert!(findings[0].is_broken() && findings[0].evidence[0] == "in use");
     }
 
     #[test]

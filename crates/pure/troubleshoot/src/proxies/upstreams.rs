@@ -132,7 +132,7 @@ pub fn validate(upstreams: &[Upstream], name: &str) -> Vec<Finding> {
         upstreams.iter().filter(is_selected).flat_map(|one| validate_one(one, name)).collect();
     if findings.is_empty() {
         let summary = format!("No listener for upstream {name:?}");
-        findings.push(Finding::new(Code::ListenerMissing, summary).with_remedy());
+        findings.push(Finding::new(Code::ListenerMissing, summary));
     } else if !findings.iter().any(Finding::is_broken) {
         findings.push(Finding::new(Code::Upstream, "Upstream resources are valid"));
     }
@@ -143,7 +143,7 @@ fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
     let of = format!("for upstream {name:?}");
     if let Some(reason) = &upstream.closed {
         let summary = format!("Listener {of} accepts no connections");
-        return vec![Finding::new(Code::ListenerClosed, summary).detail(reason).with_remedy()];
+        return vec![Finding::new(Code::ListenerClosed, summary).evidence(reason)];
     }
     let mut findings = vec![Finding::new(Code::Listener, format!("Listener {of} found"))];
     match (upstream.is_http, upstream.clusters.is_empty()) {
@@ -160,7 +160,7 @@ fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
         findings.extend(match health {
             ClusterHealth::Missing => {
                 let summary = format!("No cluster {cluster:?} {of}");
-                vec![Finding::new(Code::ClusterMissing, summary).with_remedy()]
+                vec![Finding::new(Code::ClusterMissing, summary)]
             }
             ClusterHealth::Passthrough => {
                 let summary = format!("Cluster {cluster:?} is a passthrough cluster: no endpoints");
@@ -171,7 +171,7 @@ fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
             }
             ClusterHealth::Unavailable(reason) => {
                 let finding = Finding::new(Code::EndpointsNone, format!("No healthy {endpoints}"));
-                vec![found, finding.detail(reason).with_remedy()]
+                vec![found, finding.evidence(reason)]
             }
         });
     }

@@ -45,7 +45,7 @@ fn confirmed() -> Facts {
 /// Returns the codes of the gaps, after checking that each has an end and a remedy.
 fn gaps(findings: &[Finding]) -> Vec<&str> {
     let gaps = findings.iter().filter(|finding| finding.status != Status::Ok);
-    gaps.inspect(|it| assert!(it.details[0].starts_with("This ends") && it.details.len() > 1))
+    gaps.inspect(|it| assert!(it.evidence[0].starts_with("This ends") && it.advice().is_some()))
         .map(|finding| finding.code.as_str())
         .collect()
 }

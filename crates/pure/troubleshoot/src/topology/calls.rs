@@ -16,17 +16,18 @@ use state::{
 };
 
 use super::{
-    directory::{Directory, Party, Presence, ServiceRef},
-    links::{Chains, Link, Origin, hide_unreadable, merge_duplicates},
+    directory::{Directory, Party, Presence},
     peer_decision::{PeerDecision, peer_facts},
     proxies::{ProxyFault, ProxyRow},
     recent_calls::{FlowIndex, RecentCalls},
 };
 use crate::{
     authorization::{self, Verdict},
+    call::{PathFacts, StoredPaths, causes},
     destination::delivery_findings,
+    links::{Chains, Link, Origin, ServiceRef, hide_unreadable, merge_duplicates},
     quota,
-    report::{Finding, Status},
+    report::{Finding, Group, Status},
 };
 
 /// A configured or observed path from one service to another.
@@ -66,6 +67,10 @@ pub struct Call {
     /// replied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_decision: Option<PeerDecision>,
+    /// The hops from the terms to the destination that are not OK, in path order. Release 0.5.0
+    /// has only the faults above.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<Finding>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +84,7 @@ pub struct DeliveryFault {
 
 impl From<Finding> for DeliveryFault {
     fn from(finding: Finding) -> Self {
-        Self { details: finding.explanation(), status: finding.status, summary: finding.summary }
+        Self { details: finding.details(), status: finding.status, summary: finding.summary }
     }
 }
 
@@ -134,7 +139,8 @@ pub struct Calls<'l> {
     directory: Directory<'l>,
     flows: FlowIndex<'l>,
     /// Delivery faults, by destination and by whether the source is local.
-    faults: BTreeMap<(ServiceRef, bool), Vec<DeliveryFault>>,
+    faults: BTreeMap<(ServiceRef, bool), Vec<Finding>>,
+    paths: StoredPaths,
     /// The status of each peering's stream, by partition and peer.
     streams: BTreeMap<(Str, PeerName), Option<LiveStatus>>,
     rules: BTreeMap<ServiceRef, Vec<mesh::Rule>>,
@@ -172,6 +178,7 @@ impl<'l> Calls<'l> {
             directory: Directory::new(reader, leader, partition),
             flows: FlowIndex::new(reader, leader, partition, datacenter),
             faults: BTreeMap::new(),
+            paths: StoredPaths::default(),
             streams: BTreeMap::new(),
             rules: BTreeMap::new(),
             exports: BTreeMap::new(),
@@ -251,11 +258,18 @@ impl<'l> Calls<'l> {
         } else {
             Verdict::Hidden
         };
-        let delivery_faults = if is_remote {
-            destination.endpoints.and_then(DeliveryFault::of_import).into_iter().collect()
-        } else {
-            self.delivery_faults(reader, &link, verdict)
-        };
+        let reply = peer_facts(reader, self.leader, &link.source, to);
+        let peer_decision =
+            reply.map(|(facts, subject)| PeerDecision::of(facts.findings(&subject)));
+        let mut hops = self.delivery_faults(reader, &link, verdict);
+        let mut delivery_faults: Vec<_> = hops.iter().cloned().map(DeliveryFault::from).collect();
+        let imported = destination.endpoints.filter(|_| is_remote);
+        delivery_faults.extend(imported.and_then(DeliveryFault::of_import));
+        hops.extend(peer_decision.iter().flat_map(|it| it.faults.clone()));
+        let causes = self.causes(reader, &link, hops);
+        // An agent of release 0.5.0 expects a missing tunnel among the delivery faults.
+        let tunnel = causes.iter().find(|it| it.is_broken() && it.code.group() == Group::Tunnel);
+        delivery_faults.extend(tunnel.cloned().map(DeliveryFault::from));
         let may_have_endpoints =
             destination.endpoints.is_some() || to.absence(reader) == Presence::Hidden;
         let quota_fault = self.quota_hop(reader, &link, may_have_endpoints).map(Into::into);
@@ -287,10 +301,10 @@ impl<'l> Calls<'l> {
         let terminating =
             destination.terminating_gateways.filter(|_| link.origin != Origin::Linked);
         let terminating = terminating.map(|presence| other(GatewayRole::Terminating, presence));
-        let reply = peer_facts(reader, self.leader, &link.source, to);
         Call {
-            recent: self.flows.recent_calls(reader, &link),
-            peer_decision: reply.map(|(facts, subject)| PeerDecision::of(facts.findings(&subject))),
+            recent: self.flows.recent_calls(reader, &link, &mut self.paths),
+            peer_decision,
+            causes,
             source,
             destination: destination.party.clone(),
             origin: link.origin,
@@ -305,6 +319,30 @@ impl<'l> Calls<'l> {
             peering_trouble,
             needs_jwt,
         }
+    }
+
+    fn causes(
+        &mut self,
+        reader: &Reader<'_>,
+        link: &Link,
+        destination: Vec<Finding>,
+    ) -> Vec<Finding> {
+        let to = &link.destination;
+        let is_import = !to.peer.is_local() && to.is_in_catalog();
+        let mut facts = if is_import && to.absence(reader) == Presence::Absent {
+            self.paths.endpoints(reader, self.leader, link)
+        } else {
+            PathFacts { has_instances: is_import, ..PathFacts::default() }
+        };
+        facts.destination = destination;
+        // Permission to read imports does not cover the peering's effect on the peer's calls.
+        let mut hops = if to.is_hidden() || (self.may_hide_peering && !is_import) {
+            causes(&link.subject(), facts)
+        } else {
+            self.paths.causes(reader, self.leader, &link.subject(), facts)
+        };
+        hops.retain(|hop| hop.status != Status::Ok);
+        hops
     }
 
     fn quota_hop(
@@ -344,15 +382,15 @@ impl<'l> Calls<'l> {
         reader: &Reader<'_>,
         link: &Link,
         verdict: Verdict,
-    ) -> Vec<DeliveryFault> {
+    ) -> Vec<Finding> {
         let to = &link.destination;
         let arrives = !matches!(
             verdict,
             Verdict::Hidden | Verdict::Elsewhere | Verdict::NotInMesh | Verdict::NotExported
         );
-        // Skip a link that is limited to subsets: the trace's rules cover all instances, including
-        // those that get none of the link's calls.
-        if !arrives || !to.is_in_catalog() || !link.subsets.is_empty() {
+        // The trace's rules cover all instances, so they apply to a subset only if all are down.
+        let applies = link.subsets.is_empty() || self.party(reader, to).presence.is_down();
+        if !arrives || !to.is_in_catalog() || !applies {
             return Vec::new();
         }
         // Without `mesh:read`, evaluate the call as if its source were local. As in a trace, the
@@ -367,9 +405,6 @@ impl<'l> Calls<'l> {
         let find = || {
             let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
             delivery_findings(reader, self.leader, &peer, service, &self.datacenter)
-                .into_iter()
-                .map(DeliveryFault::from)
-                .collect()
         };
         self.faults.entry((to.key(), peer.is_local())).or_insert_with(find).clone()
     }

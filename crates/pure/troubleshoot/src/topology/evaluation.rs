@@ -4,26 +4,27 @@
 //! Without recent traffic, the best result means only that no known fact prevents the call, not
 //! that the call works. Any fact that is missing or hidden makes such a call unknown.
 
+use std::collections::BTreeSet;
+
 use model::{PeeringState, mesh::traffic::FlowState};
 
 use self::CallState::{Available, Blocked, Broken, Degraded, Unknown};
 use super::{
     calls::{Call, DeliveryFault, Gateway},
     directory::Presence,
-    links::Origin,
     proxies::ProxyFault,
 };
 use crate::{
-    authorization::{Effect, Verdict},
-    call::peering::Condition,
+    authorization::Verdict,
+    call::{
+        Target,
+        peering::{PeeringFacts, check},
+    },
+    destination::Subject,
     health::Health,
-    report::{Code, Group, Status},
+    links::Origin,
+    report::{Code, Finding, Group, Status},
 };
-
-/// Labels of the reasons that state only a symptom, whose cause a hop of the trace names.
-const SYMPTOMS: [&str; 5] = ["Down", "Checks fail", "Calls fail", "Gateway down", "Gateway fault"];
-const PEER_DECIDES: &str = "Peer decides";
-const PROXY_FAULT: &str = "Proxy fault";
 
 /// The state of a call, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,68 +54,100 @@ pub struct CallContext<'a> {
 #[derive(Clone, Debug)]
 pub struct Reason {
     pub state: CallState,
+    pub code: Code,
     /// The cause in at most two words, for the graph.
     pub label: &'static str,
     pub text: String,
+    /// `false` if successful calls cannot disprove it, because those that it fails are not counted.
+    is_observable: bool,
 }
 
-fn reason(state: CallState, label: &'static str, text: impl Into<String>) -> Reason {
-    Reason { state, label, text: text.into() }
+fn reason(state: CallState, code: Code, text: impl Into<String>) -> Reason {
+    Reason { state, label: label(&code, state), code, text: text.into(), is_observable: true }
 }
 
 fn unknown(text: impl Into<String>) -> Reason {
-    reason(Unknown, "Unknown", text)
+    reason(Unknown, Code::DestinationUnchecked, text)
+}
+
+fn label(code: &Code, state: CallState) -> &'static str {
+    match code {
+        Code::TermsSuspended => "Suspended",
+        Code::TermsEnded | Code::TermsEnding | Code::TermsOverdue => "End date",
+        Code::TermsNotAllowed => "Not allowed",
+        Code::TermsNoGateway => "No gateway",
+        Code::PeeringMissing | Code::PeeringDown | Code::PeeringEnded => "No peering",
+        Code::PeeringStale => "Peer offline",
+        Code::PeeringDegraded => "Peer degraded",
+        Code::PeeringQuotaExceeded
+        | Code::PeeringQuotaPartial
+        | Code::PeeringQuotaUnknown
+        | Code::PeeringThrottled => "Import quota",
+        Code::RouteInvalid => "No route",
+        Code::RouteEmptySubset | Code::DestinationEmptySubset => "Subset down",
+        Code::ImportMissing => "Not imported",
+        Code::ExportMissing => "Not exported",
+        Code::DestinationMissing | Code::DestinationUnregistered => "No instances",
+        Code::SidecarMissing => "No sidecar",
+        Code::SourceMissing => "Source down",
+        Code::HealthStale => "Stale health",
+        Code::ExtensionInbound | Code::ExtensionOutbound => "Extension",
+        Code::IntentionL7 => "L7 rules",
+        Code::IntentionJwt => "Needs JWT",
+        Code::IntentionNotChecked => "Peer decides",
+        Code::Instances => "Check warns",
+        _ if state == Unknown => "Unknown",
+        Code::LocalGatewayUnhealthy | Code::GatewayDown if state == Broken => "Gateway down",
+        Code::LocalGatewayUnhealthy | Code::GatewayDown => "Gateway fault",
+        Code::SidecarDown | Code::ApplicationDown | Code::NodeDown | Code::EndpointsUnhealthy
+            if state == Broken =>
+        {
+            "Down"
+        }
+        _ => match code.group() {
+            Group::Tunnel => "Tunnel fault",
+            Group::Proxy => "Proxy fault",
+            Group::Intention => "Denied",
+            _ if state == Broken => "Calls fail",
+            _ => "Checks fail",
+        },
+    }
 }
 
 /// Returns the reasons for the call's state. The first determines it, and a call without any is
 /// available.
 pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     let mut reasons = Vec::new();
-    if let Origin::BrokenChain(error) = &call.origin {
-        reasons.push(reason(Broken, "No route", format!("The upstream has no route: {error}.")));
-    }
-    if let Some(DeliveryFault { status, summary, details }) = &call.quota_fault {
-        reasons.push(reason(state_of(call, *status), "Import quota", paragraph(summary, details)));
-    }
-    if call.needs_jwt {
-        reasons.push(reason(Unknown, "Needs JWT", "Some or all requests need a valid JWT."));
-    }
-    reasons.extend(peering(call, context));
-    if call.destination.has_stale_health {
-        let text =
-            format!("An agent of {} cannot sync, so its health is stale.", context.destination);
-        reasons.push(reason(Degraded, "Stale health", text));
-    }
-    reasons.extend(delivery_reasons(call, context));
-    for subset in &call.empty_subsets {
-        let text = format!(
-            "The subset {subset} has no healthy instance. Compare its Filter with the instances."
-        );
-        reasons.push(reason(Degraded, "Subset down", text));
-    }
-    if call.may_hide_sidecars {
-        reasons.push(unknown(format!("ACLs may hide the sidecars of {}.", context.destination)));
-    }
-    reasons.extend(call.destination.proxy_fault.iter().map(|it| receiver_reason(call, it)));
     if call.source.service.peer.is_local() {
+        reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
         reasons.extend(source_reason(call));
         reasons.extend(call.source.outbound_extensions.iter().map(|names| {
             let text = format!("The source's proxy runs {names}, which can refuse calls.");
-            reason(Unknown, "Extension", text)
+            reason(Unknown, Code::ExtensionOutbound, text)
         }));
-        reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
     }
-    // Insert a denial first and any other decision last. The sort below is stable, so it keeps that
-    // order among the reasons of one state.
-    let authorization = authorization(call, context.allows_by_default);
-    let is_denial = authorization.as_ref().is_some_and(|it| it.state < Unknown);
-    let position = if is_denial { 0 } else { reasons.len() };
-    reasons.splice(position..position, authorization);
-    add_peer_reasons(call, &mut reasons);
+    if let Origin::BrokenChain(error) = &call.origin {
+        let text = format!("The upstream has no route: {error}.");
+        reasons.push(reason(Broken, Code::RouteInvalid, text));
+    }
+    let decision = authorization(call, context.allows_by_default);
+    // The route of an API gateway can require a JWT although the intention does not.
+    if call.needs_jwt && decision.as_ref().is_none_or(|it| it.code != Code::IntentionJwt) {
+        reasons.push(reason(Unknown, Code::IntentionJwt, "Some or all requests need a valid JWT."));
+    }
+    let causes: Vec<Reason> = call.causes.iter().map(|hop| of_hop(call, hop)).collect();
+    let mut symptoms = symptoms(call, context);
+    symptoms.retain(|it| it.state == Unknown || causes.iter().all(|cause| cause.state > it.state));
+    // The export precedes the destination's health on the path, and the intentions follow it.
+    let position = if call.verdict == Verdict::NotExported { 0 } else { symptoms.len() };
+    symptoms.splice(position..position, decision);
+    reasons.extend(causes.into_iter().chain(symptoms));
     apply_recent_calls(call, &mut reasons);
-    // Sort blocking reasons first, so that a denied, unused call is shown as blocked.
+    // Sort blocking reasons first, so that a denied, unused call is shown as blocked. The reasons
+    // of one state stay in path order.
     reasons.sort_by_key(|it| (it.state != Blocked, it.state));
-    reasons.dedup_by(|a, b| a.text == b.text);
+    let mut texts = BTreeSet::new();
+    reasons.retain(|it| texts.insert(it.text.clone()));
     // Inconclusive reasons would distract from a known fault.
     if reasons.iter().any(|it| it.state < Unknown) {
         reasons.retain(|it| it.state < Unknown);
@@ -122,52 +155,65 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons
 }
 
-/// Adds a hop of a trace. It replaces the text of a symptom that is as severe, and otherwise counts
-/// only if it is worse than every reason so far, which usually describe the same fault.
-fn add_hop(reasons: &mut Vec<Reason>, hop: Reason) {
-    let mut symptoms = reasons.iter_mut().filter(|it| SYMPTOMS.contains(&it.label));
-    if let Some(symptom) = symptoms.find(|it| it.state == hop.state) {
-        symptom.text = hop.text;
-    } else if reasons.iter().all(|it| it.state > hop.state) {
-        reasons.push(hop);
+fn of_hop(call: &Call, hop: &Finding) -> Reason {
+    let state = match hop.code {
+        Code::PeeringMissing
+        | Code::PeeringDown
+        | Code::PeeringEnded
+        | Code::TermsSuspended
+        | Code::TermsEnded => denial(call),
+        _ if hop.is_broken() && hop.code.group() == Group::Intention => denial(call),
+        _ => state_of(call, hop.status),
+    };
+    let place = if hop.remedy.peer.is_empty() {
+        String::new()
+    } else {
+        format!("in {}: ", hop.remedy.peer)
+    };
+    let summary = place + &hop.summary;
+    let mut text = paragraph(&summary, &hop.details());
+    // A name at the start of the sentence keeps its spelling.
+    let first = summary.split(' ').next().unwrap_or_default();
+    if first.contains('/') || call.destination.service.name.matches(first) {
+        text.replace_range(..first.len(), first);
     }
+    reason(state, hop.code.clone(), text)
 }
 
-/// Adds the faults that the destination's peer reports.
-fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
-    for finding in call.peer_decision.iter().flat_map(|it| it.faults.iter().rev()) {
-        let state = state_of(call, finding.status);
-        let label = match &finding.code {
-            Code::IntentionL7 => "L7 rules",
-            Code::IntentionJwt => "Needs JWT",
-            Code::HealthStale => "Stale health",
-            Code::ExportMissing => "Not exported",
-            _ if state == Unknown => "Unknown",
-            code if code.group() == Group::Intention => "Denied",
-            _ => "Fault at peer",
-        };
-        let summary = format!("in {}: {}", call.destination.service.peer, finding.summary);
-        add_hop(reasons, reason(state, label, paragraph(&summary, &finding.explanation())));
-    }
+fn subject(call: &Call) -> Subject {
+    let (from, to) = (&call.source.service, &call.destination.service);
+    let mut subject = Subject::between(&from.flow_end(), &to.flow_end());
+    // The names of a flow's ends are case-folded.
+    subject.destination.name = to.name.clone();
+    subject.source.service.name =
+        if from.is_hidden() { "a hidden service".into() } else { from.name.clone() };
+    subject
 }
 
 /// Lets the observed calls overrule the predictions in `reasons`.
 fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     let Some(recent) = &call.recent else { return };
     if recent.overrules_predictions && !call.source.service.is_wildcard() {
-        reasons.retain(|it| it.state != Unknown || it.label == PROXY_FAULT);
+        reasons.retain(|it| it.state != Unknown || !it.is_observable);
     } else if recent.state == FlowState::Succeeding {
-        reasons.retain(|it| it.label != PEER_DECIDES);
+        reasons.retain(|it| it.code != Code::IntentionNotChecked);
     }
     if recent.is_succeeding {
         // Calls succeed, so downgrade each predicted fault. It becomes unknown, not OK, because the
         // calls may precede the fault or use open connections. Keep a proxy's fault, because a call
         // that does not reach the source's proxy is not counted.
-        for predicted in
-            reasons.iter_mut().filter(|it| it.state == Broken && it.label != PROXY_FAULT)
-        {
+        for predicted in reasons.iter_mut().filter(|it| it.state == Broken && it.is_observable) {
             predicted.state = Unknown;
             predicted.text += " The latest calls still succeeded.";
+        }
+    }
+    if matches!(recent.tolerated_denial, Some(Status::Ok | Status::Warning)) {
+        let is_from_peer = !call.source.service.peer.is_local();
+        let is_denial = |code: &Code| {
+            *code == Code::IntentionDenied || (is_from_peer && code.group() == Group::Intention)
+        };
+        for denied in reasons.iter_mut().filter(|it| it.state == Broken && is_denial(&it.code)) {
+            denied.state = Degraded;
         }
     }
     let state = match recent.status {
@@ -187,27 +233,41 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     let mut text = paragraph(&recent.summary, &[]);
     let is_named = reasons.iter().any(|it| it.state <= state);
     if let Some(cause) = recent.cause.as_ref().filter(|_| !is_named) {
-        text = format!("{text} {}", paragraph(&cause.summary, &cause.explanation()));
+        text = format!("{text} {}", paragraph(&cause.summary, &cause.details()));
     }
-    reasons.insert(position, reason(state, label, text));
+    let code = recent.cause.as_ref().map_or(Code::TrafficFailing, |it| it.code.clone());
+    reasons.insert(position, Reason { label, ..reason(state, code, text) });
 }
 
-/// Returns the reasons about the gateways and the destination.
-fn delivery_reasons(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
-    let mut reasons: Vec<_> =
-        call.gateways.iter().flat_map(|it| gateway_reasons(call, it)).collect();
+/// Describes the health that the page shows for each part of the path. It decides if no cause is as
+/// severe, for example because ACLs hide the cause, or the server runs release 0.5.0.
+fn symptoms(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
+    let name = context.destination;
+    let of_fault = |code, it: &DeliveryFault| {
+        reason(state_of(call, it.status), code, paragraph(&it.summary, &it.details))
+    };
+    let mut reasons = Vec::from_iter(peering(call, context));
+    reasons.extend(call.quota_fault.iter().map(|it| of_fault(Code::PeeringQuotaExceeded, it)));
+    if call.destination.has_stale_health {
+        let text = format!("An agent of {name} cannot sync, so its health is stale.");
+        reasons.push(reason(Degraded, Code::HealthStale, text));
+    }
+    reasons.extend(call.gateways.iter().flat_map(|it| gateway_reasons(call, it)));
     if !call.destination.service.is_hidden() {
         reasons.extend(destination_reason(call, context));
     }
-    let worst = call.delivery_faults.iter().min_by_key(|it| state_of(call, it.status));
-    if let Some(DeliveryFault { status, summary, details }) = worst {
-        let label = match status {
-            Status::Broken => "Calls fail",
-            Status::Warning => "Checks fail",
-            Status::Unknown | Status::Ok => "Unknown",
-        };
-        add_hop(&mut reasons, reason(state_of(call, *status), label, paragraph(summary, details)));
+    reasons.extend(call.delivery_faults.iter().map(|it| of_fault(Code::EndpointsDegraded, it)));
+    reasons.extend(call.peer_decision.iter().flat_map(|it| &it.faults).map(|it| of_hop(call, it)));
+    for subset in &call.empty_subsets {
+        let text = format!(
+            "The subset {subset} has no healthy instance. Compare its Filter with the instances."
+        );
+        reasons.push(reason(Degraded, Code::RouteEmptySubset, text));
     }
+    if call.may_hide_sidecars {
+        reasons.push(unknown(format!("ACLs may hide the sidecars of {name}.")));
+    }
+    reasons.extend(call.destination.proxy_fault.iter().map(|it| receiver_reason(call, it)));
     reasons
 }
 
@@ -240,95 +300,71 @@ fn denial(call: &Call) -> CallState {
 fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
     let from = &call.source.service;
     let to = &call.destination.service;
-    let denied = |text: &str| reason(denial(call), "Denied", text);
-    Some(match (call.verdict, call.verdict.effect(allows_by_default)) {
-        (_, Some(Effect::Allow)) => return None,
-        (_, Some(Effect::L7)) if call.needs_jwt => return None,
-        (_, Some(Effect::L7)) => reason(Unknown, "L7 rules", "L7 permissions decide each request."),
-        (Verdict::Intention(_), _) => denied("An intention denies the call."),
-        (Verdict::EveryRequestDenied, _) => denied("An L7 permission denies every request."),
-        (Verdict::NoPermissionAllows, _) => denied("The L7 permissions allow no request."),
-        (Verdict::DefaultPolicy, _) => {
-            denied("No intention matches, and the default policy denies the call.")
+    Some(match call.verdict {
+        Verdict::Intention(_)
+        | Verdict::DefaultPolicy
+        | Verdict::NoPermissionAllows
+        | Verdict::EveryRequestDenied => {
+            let hop = subject(call).intention_hop(call.verdict, allows_by_default, call.needs_jwt);
+            return (hop.status != Status::Ok).then(|| of_hop(call, &hop));
         }
-        (Verdict::NotExported, _) => {
+        Verdict::NotExported => {
             let consumer = if from.peer.is_local() { &*from.partition } else { &*from.peer };
             let text = format!("{} is not exported to {consumer}.", to.name);
-            reason(denial(call), "Not exported", text)
+            reason(denial(call), Code::ExportMissing, text)
         }
-        (Verdict::NotInMesh, _) => {
-            let text = format!("{} has no sidecar, so the mesh cannot reach it.", to.name);
-            if is_attempted(call) {
-                reason(fault(call), "No sidecar", text)
-            } else {
-                // Do not show the call as blocked: peers can resolve a service without a sidecar
-                // and connect to it directly.
-                let text = text + " Intentions do not apply to direct connections.";
-                reason(Unknown, "No sidecar", text)
-            }
+        Verdict::NotInMesh if is_attempted(call) => of_hop(call, &subject(call).absence_hop(true)),
+        // Peers can resolve a service without a sidecar, and connect to it directly.
+        Verdict::NotInMesh => {
+            let summary = subject(call).absence_hop(true).summary;
+            let text = format!("{summary}. Intentions do not apply to direct connections.");
+            reason(Unknown, Code::SidecarMissing, text)
         }
-        (Verdict::Elsewhere, _)
-            if call.origin == Origin::Linked || call.peer_decision.is_some() =>
-        {
+        Verdict::Elsewhere if call.origin == Origin::Linked || call.peer_decision.is_some() => {
             return None;
         }
-        (Verdict::Elsewhere, _) if to.is_query => {
-            unknown("The prepared query selects the destination.")
-        }
-        (Verdict::Elsewhere, _) => {
+        Verdict::Elsewhere if to.is_query => unknown("The prepared query selects the destination."),
+        Verdict::Elsewhere => {
             let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
-            reason(Unknown, PEER_DECIDES, text)
+            reason(Unknown, Code::IntentionNotChecked, text)
         }
-        (Verdict::Hidden, _) => unknown("The decision needs service:read on the destination."),
+        Verdict::Hidden => unknown("The decision needs service:read on the destination."),
     })
 }
 
 fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
     let peer = call.peer()?;
-    let Some(state) = context.peering else {
-        return Some(if call.may_hide_peering {
-            unknown(format!("The state of the peering with {peer} needs peering:read."))
-        } else {
-            reason(denial(call), "No peering", format!("No peer is named {peer}."))
-        });
-    };
+    let state = context.peering;
     let is_outbound = call.source.service.peer.is_local();
     let has_instances = match call.destination.presence {
         Presence::Known { .. } if is_outbound => true,
         Presence::Absent if is_outbound => false,
         // The caller's imports are not visible here. Assume that it still has instances if the
         // peering is failing, because imports outlast an outage.
-        _ => state == PeeringState::Failing,
+        _ => state == Some(PeeringState::Failing),
     };
-    let text = format!("The peering with {peer} is {}", state.as_str().to_ascii_lowercase());
-    let has_trouble = context.is_peering_degraded && !call.has_only_quota_trouble;
-    match Condition::of(state, has_instances, has_trouble) {
-        Condition::Active => None,
-        Condition::Degraded => {
-            let cause = call.peering_trouble.as_deref().unwrap_or("an update was rejected");
-            let text = format!("The peering with {peer} is degraded: {cause}.");
-            Some(reason(Degraded, "Peer degraded", text))
-        }
-        Condition::Stale => {
-            let label =
-                if state == PeeringState::Failing { "Peer failing" } else { "Peer pending" };
-            Some(reason(Degraded, label, text + ", so its data may be outdated."))
-        }
-        Condition::Down | Condition::Ended => Some(reason(denial(call), "No peering", text + ".")),
-    }
+    let trouble = (context.is_peering_degraded && !call.has_only_quota_trouble)
+        .then(|| call.peering_trouble.as_deref().unwrap_or("an update was rejected").to_owned());
+    let is_visible = !call.may_hide_peering;
+    let facts = PeeringFacts { state, is_visible, trouble, names: Vec::new(), has_instances };
+    let to = &call.destination.service;
+    let hop = check(&Target::new(peer, to.tenancy(), &to.name), &facts);
+    (hop.status != Status::Ok).then(|| of_hop(call, &hop))
 }
 
 fn gateway_reasons(call: &Call, gateway: &Gateway) -> Vec<Reason> {
     let name = gateway.role.label();
     let health = match gateway.presence {
-        Presence::Absent => {
-            Some(reason(fault(call), "No gateway", format!("No {name} is registered.")))
-        }
+        Presence::Absent => Some(reason(
+            fault(call),
+            Code::LocalGatewayUnhealthy,
+            format!("No {name} is registered."),
+        )),
         presence if presence.is_down() => {
-            Some(reason(fault(call), "Gateway down", format!("No {name} is healthy.")))
+            Some(reason(fault(call), Code::GatewayDown, format!("No {name} is healthy.")))
         }
         presence if presence.status() == Status::Warning => {
-            Some(reason(Degraded, "Gateway fault", format!("A {name} has a failing check.")))
+            Some(reason(Degraded, Code::GatewayDown, format!("A {name} has a failing check.")))
         }
         Presence::Hidden => Some(unknown(format!("ACLs may hide a {name}."))),
         Presence::Known { .. } | Presence::Untracked => None,
@@ -363,12 +399,16 @@ fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
     let text = paragraph(&fault.summary, &[]);
     match fault.status {
         Status::Unknown => unknown(text),
-        _ => reason(if fault.is_total { total } else { Degraded }, PROXY_FAULT, text),
+        _ => {
+            let state = if fault.is_total { total } else { Degraded };
+            let code = fault.code.clone().unwrap_or(Code::ProxyUnverified);
+            Reason { is_observable: false, ..reason(state, code, text) }
+        }
     }
 }
 
 fn source_reason(call: &Call) -> Option<Reason> {
-    let down = |text| Some(reason(Degraded, "Source down", text));
+    let down = |text| Some(reason(Degraded, Code::SourceMissing, text));
     match call.source.presence {
         Presence::Known { healthy: 0, .. } => down("No instance of the source is healthy."),
         Presence::Absent if is_attempted(call) => down("No instance of the source is registered."),
@@ -383,24 +423,24 @@ fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> 
     let to = &call.destination.service;
     let is_stale =
         !to.peer.is_local() && context.peering.is_some_and(|it| it != PeeringState::Active);
-    let down = |word, text: String| Some(reason(fault(call), word, text));
+    let down = |code, text: String| Some(reason(fault(call), code, text));
     match call.destination.current_presence(is_stale) {
         Presence::Absent if to.is_remote() => down(
-            "Not imported",
+            Code::ImportMissing,
             format!("No instance of {name} is imported from {}{}.", to.peer, to.datacenter),
         ),
-        Presence::Absent => down("No instances", format!("No instance of {name} is registered.")),
+        Presence::Absent => Some(of_hop(call, &subject(call).absence_hop(false))),
         presence if presence.is_down() => {
-            down("Down", format!("No instance of {name} is healthy."))
+            down(Code::EndpointsUnhealthy, format!("No instance of {name} is healthy."))
         }
         presence @ Presence::Known { status, .. }
             if presence.status() == Status::Warning || status == Health::Critical =>
         {
-            Some(reason(Degraded, "Checks fail", format!("{name} has failing checks.")))
+            Some(reason(Degraded, Code::EndpointsDegraded, format!("{name} has failing checks.")))
         }
         Presence::Known { status: Health::Warning, .. } => {
             let text = format!("A check of {name} warns, but every instance gets calls.");
-            Some(reason(Available, "Check warns", text))
+            Some(reason(Available, Code::Instances, text))
         }
         // Missing checks matter only without a reply from the peer, which knows more about its
         // instances than the imported checks show.
@@ -410,9 +450,7 @@ fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> 
         Presence::Hidden => {
             Some(unknown(format!("The health of {name} needs service:read and node:read.")))
         }
-        Presence::Untracked if to.is_wildcard() => Some(reason(
-            Unknown,
-            "Per service",
+        Presence::Untracked if to.is_wildcard() => Some(unknown(
             "A more specific intention, the export and the health of each service decide.",
         )),
         Presence::Untracked if !to.is_remote() && !to.is_query => {

@@ -4,10 +4,10 @@ use model::intention::{Caller, Service};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query::LeaderView};
 
-use super::directory::ServiceRef;
 use crate::{
     authorization::Effect,
     destination::{Facts, Subject, cached_peer_facts},
+    links::ServiceRef,
     report::{Code, Finding, Group, Status},
 };
 

@@ -78,6 +78,9 @@ impl ProxyRow {
 /// The worst finding about the proxies of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyFault {
+    /// `None` from a server of release 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<Code>,
     pub status: Status,
     pub summary: String,
     /// `true` if every proxy is broken as a whole, rather than in one of its listeners.
@@ -106,6 +109,11 @@ impl ProxyFault {
             is_total &= finding.as_ref().is_some_and(|it| it.is_broken() && stops_all(it));
             worst = finding.into_iter().chain(worst).max_by_key(|finding| weight(finding.status));
         }
-        worst.map(|Finding { status, summary, .. }| Self { status, summary, is_total })
+        worst.map(|Finding { code, status, summary, .. }| Self {
+            code: Some(code),
+            status,
+            summary,
+            is_total,
+        })
     }
 }

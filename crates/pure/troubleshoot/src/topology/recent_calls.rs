@@ -13,15 +13,14 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Reader, query::LeaderView};
 
-use super::{
-    directory::ServiceRef,
-    links::{Link, Origin},
-    peer_decision::peer_facts,
-};
+use super::peer_decision::peer_facts;
 use crate::{
+    call::StoredPaths,
+    changes::with_changes,
+    links::{Link, Origin, ServiceRef},
     pairs::{Pair, PairFlows, folded},
     report::{Code, Finding, Status},
-    traffic::{Assessment, Hop, assess},
+    traffic::{Assessment, Cause, Hop, assess},
 };
 
 /// Maximum number of failing calls on one page whose cause is read from the store.
@@ -39,6 +38,9 @@ pub struct RecentCalls {
     /// `true` if current calls pass the rules that decide each request, such as a JWT requirement.
     #[serde(default)]
     pub overrules_predictions: bool,
+    /// The status of the calls, if they are denied on purpose or are a peer's denied calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerated_denial: Option<Status>,
     pub is_http: bool,
     pub calls: u64,
     pub failed: u64,
@@ -69,6 +71,7 @@ impl RecentCalls {
             failed: assessment.recent.failed(),
             calls_per_hour: (assessment.rate * 3_600.0).round() as u32,
             latency: assessment.latency,
+            tolerated_denial: None,
             cause: None,
         }
     }
@@ -152,7 +155,12 @@ impl<'l> FlowIndex<'l> {
 
     /// Assesses the link's recent calls. Returns `None` if no proxy reports them, which is
     /// different from a link without calls.
-    pub(super) fn recent_calls(&mut self, reader: &Reader<'_>, link: &Link) -> Option<RecentCalls> {
+    pub(super) fn recent_calls(
+        &mut self,
+        reader: &Reader<'_>,
+        link: &Link,
+        paths: &mut StoredPaths,
+    ) -> Option<RecentCalls> {
         let from = &link.source;
         if !link.destination.is_in_catalog() || !from.is_readable(reader) || from.is_hidden() {
             return None;
@@ -183,14 +191,18 @@ impl<'l> FlowIndex<'l> {
         let fails = |other: &ServiceRef| self.arrivals(reader, link, other).0.cause.is_some();
         let fails_here = sent.cause.is_some()
             && !is_standby
-            && (arrived.cause.is_some() || !link.other_targets.iter().any(fails));
-        let is_only = link.other_targets.is_empty();
+            && (arrived.cause.is_some() || !link.other_targets().any(fails));
+        let is_only = link.other_targets().next().is_none();
         if !is_only && !fails_here && (destination_reports || has_arrived) {
             return Some(RecentCalls::new(&arrived, true));
         }
         let is_explained = sent.status() != Status::Ok && self.causes < MAX_CAUSES;
-        let cause = is_explained.then(|| verdict.finding(reader, self.leader));
-        let recent = RecentCalls { cause, ..RecentCalls::new(sent, is_only) };
+        let cause = is_explained.then(|| verdict.finding(reader, self.leader, paths));
+        let cause = cause.map(|it| with_changes(it, reader, &self.all.datacenter, &verdict.pair));
+        let is_tolerated = sent.is_denied_on_purpose()
+            || (sent.is_at_most_warning && sent.cause.is_some_and(Cause::is_denial));
+        let tolerated_denial = is_tolerated.then(|| sent.status());
+        let recent = RecentCalls { tolerated_denial, cause, ..RecentCalls::new(sent, is_only) };
         self.causes += usize::from(is_explained);
         (!is_standby).then_some(recent)
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::{CheckServiceNode, NodeName, ServiceKind, ServiceName};
+use model::{CheckServiceNode, NodeName, ServiceName};
 
-use crate::health::gets_calls;
+use crate::health::{gets_calls, is_sidecar};
 
 /// Index of one cluster's sidecar proxies, keyed by the lowercased namespace, destination service
 /// and node name.
@@ -63,8 +63,4 @@ fn index_key(
     service: &ServiceName,
 ) -> (String, ServiceName, NodeName) {
     (instance.service.namespace.to_lowercase(), service.folded(), instance.node.node.folded())
-}
-
-pub fn is_sidecar(instance: &CheckServiceNode) -> bool {
-    instance.service.kind == ServiceKind::ConnectProxy
 }

@@ -63,6 +63,10 @@ impl Hop {
 
     /// Returns the cause and the remedy, if `error` identifies why calls fail for `reason`.
     pub(crate) fn identify(self, reason: Reason, error: Option<&LastError>) -> Option<[&str; 2]> {
+        let own = error.filter(|it| it.reason == reason && reason == Reason::ConnectFailed);
+        if let Some(found) = own.and_then(|it| crate::address::no_local_port(&it.detail)) {
+            return Some(found);
+        }
         let is_fit =
             self == Self::Destination || !matches!(reason, Reason::Tls | Reason::ConnectFailed);
         let error = error.filter(|it| is_fit && it.reason == reason)?;
@@ -85,16 +89,54 @@ impl Hop {
             let texts = [&error.endpoint, &error.detail].into_iter().filter(|it| !it.is_empty());
             let parts: Vec<_> = status.into_iter().chain(texts.map(ToString::to_string)).collect();
             let line = (!parts.is_empty()).then(|| format!("Last error: {}", parts.join(", ")));
-            finding.details.extend(line);
+            finding.evidence.extend(line);
             if let Some(advice) = clock::advice(&error.detail) {
                 finding.summary += ", because of a clock or a certificate's dates";
-                finding.details.push(advice.to_owned());
+                finding = finding.fix(advice);
             } else if let Some([cause, remedy]) = self.identify(reason, Some(error)) {
                 finding.summary += &format!(": {cause}");
-                finding.details.push(remedy.to_owned());
+                finding = finding.fix(remedy);
             }
         }
         finding
+    }
+
+    /// Returns the remedy at an exporter's mesh gateway, where that of the code does not apply
+    /// because the next hop is a proxy and not the application.
+    pub(crate) fn remedy(self, reason: Reason, error: Option<&LastError>) -> Option<String> {
+        let error = error.filter(|it| it.reason == reason && !it.endpoint.is_empty());
+        let next = error.map_or("the port of that proxy", |it| &*it.endpoint);
+        let text = match reason {
+            _ if self != Self::Gateway => return None,
+            Reason::ConnectFailed | Reason::ConnectTimeout => {
+                return Some(format!(
+                    "Allow TCP from the gateway to {next}, or restart that proxy if it is down or \
+                     frozen."
+                ));
+            }
+            Reason::Canceled => {
+                return Some(format!(
+                    "Allow TCP from the gateway to {next}. If it is allowed, see whether that \
+                     proxy or its application is slow or frozen."
+                ));
+            }
+            Reason::Protocol | Reason::Reset | Reason::Tls | Reason::ErrorResponse => {
+                "Check that proxy with `consul troubleshoot proxies`, that no other program has \
+                 its port, and that its registration does not override the service's protocol."
+            }
+            Reason::RateLimited => {
+                "Raise the limit of the calling peer or its group with \
+                 `consul peering terms set -max-rate`, or have it call less often."
+            }
+            Reason::NoHealthyEndpoint => {
+                "Check that the service, and each target of its service-splitter, service-router \
+                 or service-resolver, has a healthy instance with a sidecar. If so, check that \
+                 host names resolve, and that the gateway's token has `service:read` and \
+                 `node:read` for them."
+            }
+            _ => return None,
+        };
+        Some(text.to_owned())
     }
 
     fn code(self, reason: Reason) -> Code {
@@ -126,6 +168,7 @@ impl Hop {
             Reason::FileLimit => return Code::TrafficFileLimit,
             Reason::KeySet => return Code::TrafficKeySet,
             Reason::AuthorizationServer => return Code::TrafficAuthorizationServer,
+            Reason::HostRemoved => return Code::TrafficHostRemoved,
             Reason::Wasm => return Code::TrafficWasm,
         };
         if self == Self::Source { at_source } else { later }
@@ -150,6 +193,7 @@ fn describe(reason: Reason, proxy: &str, next: &str) -> String {
         Reason::UpstreamLimit => format!("{proxy} is at its limit of concurrent calls to {next}"),
         Reason::RateLimited => format!("{proxy} is at its rate limit"),
         Reason::Denied => format!("{proxy} denies the calls by its intentions"),
+        Reason::HostRemoved => format!("{proxy} refuses a caller whose host was removed"),
         Reason::JwtRejected => format!("{proxy} finds no valid JWT"),
         Reason::Extension => format!("an Envoy extension of {proxy} rejects the calls"),
         Reason::ErrorResponse => format!("{proxy} receives an error response"),
@@ -161,6 +205,22 @@ fn describe(reason: Reason, proxy: &str, next: &str) -> String {
         Reason::AuthorizationServer => format!("the ext-authz server of {proxy} fails"),
         Reason::Wasm => format!("the Wasm plugin of {proxy} does not load or run"),
         Reason::Other => format!("{proxy} reports an error"),
+    }
+}
+
+#[test]
+fn faults_of_a_host_are_blamed_on_neither_intentions_nor_firewalls() {
+    let error = LastError {
+        reason: Reason::ConnectFailed,
+        age: std::time::Duration::ZERO,
+        http_status: None,
+        endpoint: "10.0.0.1:21000".into(),
+        detail: "immediate_connect_error:_Cannot_assign_requested_address".into(),
+    };
+    for hop in [Hop::Source, Hop::Gateway, Hop::Destination] {
+        let summary = |reason| hop.failure(reason, hop.names(), Some(&error)).summary;
+        assert!(summary(Reason::ConnectFailed).contains("ephemeral port"));
+        assert!(summary(Reason::HostRemoved).ends_with("host was removed"));
     }
 }
 
@@ -229,6 +289,7 @@ impl Cause {
                 CallerTls
                     | ConnectionLimit
                     | Denied
+                    | Reason::HostRemoved
                     | ConnectFailed
                     | ConnectTimeout
                     | Reason::Tls

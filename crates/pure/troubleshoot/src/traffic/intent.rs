@@ -4,7 +4,7 @@
 use model::mesh::traffic::{CURRENT_AGE, Counts, Flow, FlowEnd, FlowState, LATEST_PERIOD, Reason};
 use state::query::LeaderView;
 
-use super::{Assessment, Cause, Hop, MIN_CALLS, combine};
+use super::{Assessment, Cause, Hop, MIN_CALLS, combine, is_wait, lacks_data_timing};
 
 /// Minimum number of stray calls in a minute, and their minimum share, for a finding.
 const MIN_STRAY_CALLS: u64 = 5;
@@ -20,34 +20,85 @@ pub struct Context {
     pub is_forbidden: bool,
     /// The operator asks whether this call works, so a denial of all calls is the answer.
     pub is_traced: bool,
+    pub denied_by: DeniedBy,
+}
+
+/// The origin of a pair's denials, if it has any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DeniedBy {
+    /// The intentions were not read.
+    #[default]
+    Unread,
+    /// An intention that names the caller, and denies all of its calls. Only this is deliberate.
+    NamedRule,
+    /// The default policy, a wildcard, or a requirement that the calls do not meet.
+    Other,
 }
 
 impl Context {
     pub fn read(leader: &dyn LeaderView, source: &FlowEnd, destination: &FlowEnd) -> Self {
         let should_succeed = leader.last_success_age(source, destination).is_some();
-        Self { should_succeed, ..Self::default() }
+        Self { should_succeed, denied_by: DeniedBy::Other, ..Self::default() }
     }
 }
 
-/// Like [`assess_with`], for a pair of which only the flows are known.
-pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessment {
-    assess_with(flows, &Context::default())
+/// Returns the verdict on the latest calls of `flows`.
+pub(super) fn evaluate(flows: &[(Hop, &Flow)], context: &Context) -> Assessment {
+    let found = combine(flows);
+    let mut found = match found.cause.filter(|cause| cause.is_denial()) {
+        Some(denial) => evaluate_denial(found, denial, flows, context),
+        None => evaluate_client_errors(found, context),
+    };
+    let is_peers_fault = is_caused_by_peer(&found, flows) && !context.is_traced;
+    found.is_at_most_warning |= is_peers_fault || may_be_normal_wait(&found, flows);
+    found
 }
 
-/// Combines the flows of one pair of services into a verdict. The ages in the flows must be
-/// relative to the present.
-///
-/// A flow without a source at a later hop may hold other services' calls. It is therefore used to
-/// explain a failure that another flow shows, but never as evidence that the pair's calls fail.
-pub fn assess_with<'f>(
-    flows: impl IntoIterator<Item = (Hop, &'f Flow)>,
-    context: &Context,
-) -> Assessment {
-    let flows: Vec<(Hop, &Flow)> = flows.into_iter().collect();
-    let mut found = combine(&flows);
-    if let Some(denial) = found.cause.filter(|cause| cause.is_denial()) {
-        return evaluate_denial(found, denial, &flows, context);
+/// Returns `true` if a peer's calls fail only for what the peer does, which is no outage here.
+fn is_caused_by_peer(found: &Assessment, flows: &[(Hop, &Flow)]) -> bool {
+    use Reason::{CallerTls, Canceled, HostRemoved, InvalidRequest, NoRoute, RateLimited};
+    let is_callers = |cause: Cause| {
+        cause.is_denial()
+            || matches!(
+                cause.reason,
+                CallerTls | Canceled | HostRemoved | InvalidRequest | NoRoute | RateLimited
+            )
+    };
+    let fails_otherwise = |cause: Cause| {
+        flows.get(cause.flow).is_some_and(|&(_, flow)| {
+            let mut rest = flow.clone();
+            rest.latest
+                .failures
+                .retain(|reason, _| !is_callers(Cause { reason: *reason, ..cause }));
+            rest.state() == FlowState::Failing
+        })
+    };
+    let mut sources = flows.iter().filter_map(|(_, flow)| flow.key.source.as_ref());
+    sources.all(|end| !end.peer.is_local())
+        && found.cause.is_none_or(|it| is_callers(it) && !fails_otherwise(it))
+}
+
+/// Returns `true` if the calls that lack a response may not expect one yet, or at all.
+fn may_be_normal_wait(found: &Assessment, flows: &[(Hop, &Flow)]) -> bool {
+    let Some(cause) = found.cause else { return false };
+    if found.is_http {
+        // One open request, and no caller that has given up: a first long poll.
+        return cause.reason == Reason::Unanswered && found.recent.failed() == 1;
     }
+    // Without the timing of the data, a one-way protocol looks like a caller that gives up.
+    let is_one_way = flows.get(cause.flow).is_some_and(|(_, flow)| {
+        lacks_data_timing(flow) && flow.history.as_ref().is_some_and(|it| !it.has_succeeded)
+    });
+    let arrives = flows.iter().any(|(hop, it)| {
+        *hop == Hop::Destination
+            && it.key.source.is_some()
+            && it.state() != FlowState::Idle
+            && it.latest.main_reason().is_none_or(is_wait)
+    });
+    cause.reason == Reason::Canceled && is_one_way && arrives
+}
+
+fn evaluate_client_errors(mut found: Assessment, context: &Context) -> Assessment {
     let Assessment { recent, latest, .. } = &found;
     let has_succeeded = recent.calls.saturating_sub(recent.failed()) > recent.client_errors;
     if found.has_mostly_client_errors()
@@ -55,14 +106,13 @@ pub fn assess_with<'f>(
         && found.is_lasting(|counts| counts.client_errors)
         && (context.should_succeed || has_succeeded)
     {
-        let is_current = found.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
-        found.state = if is_current { FlowState::Failing } else { FlowState::FailedEarlier };
+        found.state = if found.is_current { FlowState::Failing } else { FlowState::FailedEarlier };
     }
     found
 }
 
 fn evaluate_denial(
-    found: Assessment,
+    mut found: Assessment,
     denial: Cause,
     flows: &[(Hop, &Flow)],
     context: &Context,
@@ -81,13 +131,19 @@ fn evaluate_denial(
     // A TCP service has no rules for single calls, so it denies all of them or none.
     let denied = found.latest.failed_for(denial.reason);
     let is_total = !found.is_http || (denied >= found.latest.calls && others.failed() == 0);
-    let is_lasting = !found.is_http || found.is_lasting(Counts::failed);
     let should_succeed = context.should_succeed || recent.calls > recent.failed();
+    let is_periodic = |flow: &Flow| flow.unresolved().is_some_and(|it| it.interval > CURRENT_AGE);
+    // A few denied connections of a pair that has never worked may be probes.
+    let is_lasting = found.is_lasting(Counts::failed)
+        || (!found.is_http && (should_succeed || recent.failed() >= MIN_CALLS))
+        || flows.iter().any(|(hop, flow)| *hop == Hop::Source && is_periodic(flow));
     // Without the destination's report, the response may also be the application's own.
     let is_unexplained = denial.reason == Reason::ErrorResponse;
+    let is_unwanted = context.denied_by == DeniedBy::Other || should_succeed || is_unexplained;
     if (context.is_forbidden && should_succeed)
-        || (is_total && (context.is_traced || (is_lasting && (should_succeed || is_unexplained))))
+        || (is_total && (context.is_traced || (is_lasting && is_unwanted)))
     {
+        found.is_at_most_warning = context.denied_by == DeniedBy::NamedRule && !context.is_traced;
         return found;
     }
     if is_total {

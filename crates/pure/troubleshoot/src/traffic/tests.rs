@@ -127,11 +127,31 @@ fn denials(count: u64, prepare: fn(Flow) -> Flow, context: Context) -> Assessmen
 }
 
 #[test]
-fn denial_is_a_fault_only_if_it_stops_a_pair_that_should_succeed() {
-    let unknown = Context::default();
+fn denied_peer_is_a_warning_at_the_cluster_that_it_calls() {
+    let context = Context { denied_by: DeniedBy::Other, ..Context::default() };
+    for (reason, expected) in [
+        (Reason::Denied, Status::Warning),
+        (Reason::InvalidRequest, Status::Warning),
+        (Reason::Canceled, Status::Warning),
+        (Reason::HostRemoved, Status::Warning),
+        (Reason::ConnectFailed, Status::Broken),
+    ] {
+        let mut calls = flow(100, reason, 403);
+        calls.key.source = Some(FlowEnd::new(&"west".into(), "default", "default", "web"));
+        assert_eq!(assess_with([(Hop::Destination, &calls)], &context).status(), expected);
+        calls.latest.failures = [(reason, 70), (Reason::Reset, 30)].into();
+        assert_eq!(assess_with([(Hop::Destination, &calls)], &context).status(), Status::Broken);
+    }
+}
+
+#[test]
+fn denial_of_all_calls_is_broken_unless_a_rule_names_the_caller() {
+    let unknown = Context { denied_by: DeniedBy::Other, ..Context::default() };
     let working = Context { should_succeed: true, ..unknown };
-    assert!(denials(100, |it| it, unknown).is_denied_on_purpose());
-    assert_eq!(denials(100, |it| it, unknown).status(), Status::Ok);
+    let named = Context { denied_by: DeniedBy::NamedRule, ..unknown };
+    assert_eq!(denials(100, |it| it, named).status(), Status::Ok);
+    assert_eq!(denials(100, after_successes, named).status(), Status::Warning);
+    assert_eq!(denials(100, |it| it, unknown).status(), Status::Broken);
     assert_eq!(denials(100, |it| it, working).status(), Status::Broken);
     assert_eq!(denials(100, after_successes, unknown).status(), Status::Broken);
     let traced = Context { is_traced: true, ..unknown };
@@ -236,10 +256,21 @@ fn failures_of_a_paused_caller_are_dated() {
     for (flows, status, expected) in [
         (vec![failed(0)], Status::Broken, "100 of the latest 100 calls failed."),
         (vec![failed(12)], Status::Broken, "100 of the latest 100 calls failed 12s ago."),
-        (vec![failed(21)], Status::Unknown, "100 of the latest 100 calls failed 21s ago."),
+        (vec![failed(21)], Status::Warning, "100 of the latest 100 calls failed 21s ago."),
         (vec![failed(9), healthy()], Status::Broken, "100 of the latest 200 calls failed 9s ago."),
     ] {
         let seen = assess(flows.iter().map(|it| (Hop::Source, it)));
         assert_eq!((seen.status(), seen.count_failures().as_deref()), (status, Some(expected)));
     }
+}
+
+#[test]
+fn effect_has_the_count_and_the_start_of_the_failures() {
+    let failures =
+        Some(Failures { count: 84, start_age: Duration::from_secs(50), is_intermittent: false });
+    let latest = Counts { calls: 4, failures: [(Reason::Reset, 4)].into(), ..Counts::default() };
+    let seen = Assessment { latest, failures, ..Assessment::default() };
+    let finding = seen.with_effect(Code::TrafficFailing.into(), Timestamp::from_millis(60_000));
+    let expected = "4 of the latest 4 calls failed, 84 in total since 1970-01-01T00:00:10Z.";
+    assert_eq!(finding.details()[0], expected);
 }

@@ -72,7 +72,8 @@ impl PeerRow {
             trouble: live.and_then(|live| live.trouble.clone()),
             imported: count(&status.imported_services),
             exported: count(&status.exported_services),
-            condition: condition.map(|it| Box::new(Finding { details: Vec::new(), ..it })),
+            condition: condition
+                .map(|it| Box::new(Finding::new(it.code, it.summary).with_status(it.status))),
         }
     }
 

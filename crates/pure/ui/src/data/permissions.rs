@@ -136,7 +136,7 @@ impl PageKind {
             Self::Intentions(_) => &[Resource::Intention],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[Resource::Key],
             // The resource depends on the kind, so the page reports hidden entries itself.
-            Self::Config(_) => &[],
+            Self::Config(_) | Self::Changes => &[],
             Self::Sessions => &[Resource::Session],
             Self::Acl(_) => &[Resource::Acl],
             Self::Login => &[],
@@ -151,7 +151,7 @@ impl PageKind {
             Self::Peers => &[UiAction::ManagePeerings],
             Self::Peer { .. } => &[UiAction::ManagePeerings, UiAction::ExportServices],
             Self::Exports { .. } => &[UiAction::ExportServices],
-            Self::Mesh(_) => &[],
+            Self::Mesh(_) | Self::Changes => &[],
             Self::Service { .. } | Self::Intentions(_) => &[UiAction::WriteIntentions],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[UiAction::WriteKeys],
             // Each row has its own permissions.

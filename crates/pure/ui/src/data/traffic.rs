@@ -85,6 +85,7 @@ impl PageTraffic {
             partition: partition.clone(),
             datacenter: page.location.datacenter.clone(),
             namespace: if &**namespace == ALL_NAMESPACES { "".into() } else { namespace.clone() },
+            lists_changes: true,
             ..TrafficQuery::default()
         };
         let end = |name: &Str| FlowEnd::new(&page.location.peer, partition, namespace, name);

@@ -11,6 +11,7 @@ impl Page {
         let folder = |folder: &str, end: &str| format!("kv/{}{end}", url::encode_path(folder));
         let path = match &self.topic {
             PageKind::Overview => "overview".to_owned(),
+            PageKind::Changes => "changes".to_owned(),
             PageKind::Call(draft) => return self.with_prefix(&format!("call{}", draft.query())),
             PageKind::Search { .. } => "search".to_owned(),
             PageKind::Settings => "settings".to_owned(),
@@ -71,6 +72,7 @@ mod tests {
         for path in [
             "dc1/peers?filter=a%20b&status=failing",
             "dc1/overview",
+            "dc1/changes?filter=web&status=intentions",
             "dc1/call?source=a%26b&destination=api&destination-peer=east&destination-ns=team",
             "dc1/call?source=web&source-peer=east&source-ns=team&destination=api",
             "dc1/search?filter=10.1&status=node&page=2",

@@ -3,7 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use model::peering::{Diagnosis, Step};
 use troubleshoot::{
-    cluster::{ClusterReport, ServerSummary},
+    cluster::{ClusterReport, ServerSummary, gaps},
     peerings,
     report::{Code, Finding, Group, Status},
 };
@@ -28,6 +28,8 @@ pub(super) struct FindingList {
     unlisted: usize,
     /// The hops that work, if `rows` has those that do not. They are shown on request.
     passed: Vec<FindingRow>,
+    /// The checks that the reader's token does not permit.
+    unchecked: Option<String>,
     footnote: String,
     /// Set if the rows are consecutive hops, which are drawn connected.
     is_path: bool,
@@ -50,7 +52,8 @@ impl HtmlSafe for FindingRow {}
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "explanation.html")]
 pub(super) struct Explanation {
-    details: Vec<String>,
+    /// Lines, each with its label or none.
+    details: Vec<(&'static str, String)>,
     remedies: Vec<Remedy>,
 }
 
@@ -100,11 +103,13 @@ impl FindingList {
     /// Lists the cluster's findings that need attention, most severe first, and its last backup.
     pub(super) fn cluster(context: &RenderContext<'_>, report: &ClusterReport) -> Self {
         let findings = &report.findings;
+        let status = Status::of(findings);
         let mut open: Vec<&Finding> =
-            findings.iter().filter(|finding| finding.status != Status::Ok).collect();
+            findings.iter().filter(|it| it.status != Status::Ok && !gaps::is_gap(it)).collect();
         open.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
         let headline = match open.len() {
-            0 => "No problems found.".to_owned(),
+            0 if status == Status::Ok => "No problems found.".to_owned(),
+            0 => "The diagnosis is incomplete.".to_owned(),
             1 => "1 finding.".to_owned(),
             count => format!("{count} findings."),
         };
@@ -114,7 +119,7 @@ impl FindingList {
         };
         let rows = open.into_iter().map(|finding| FindingRow::new(context, finding)).collect();
         let footnote = last_backup(&report.servers);
-        Self { footnote, ..Self::new(Status::of(findings), headline, rows) }
+        Self { unchecked: gaps::line(findings), footnote, ..Self::new(status, headline, rows) }
     }
 
     /// Lists the hops of a call that need attention, most severe first. Without any, it lists the
@@ -170,6 +175,7 @@ impl FindingList {
             rows,
             unlisted: 0,
             passed: Vec::new(),
+            unchecked: None,
             footnote: String::new(),
             is_path: false,
         }
@@ -185,20 +191,14 @@ impl FindingList {
 
 impl FindingRow {
     pub(super) fn new(context: &RenderContext<'_>, finding: &Finding) -> Self {
-        let cluster = match finding.actor.as_str() {
-            "" => format!("this cluster ({})", context.local_name()),
-            peer => format!("the peer {peer}"),
-        };
-        let mut details = finding.explanation();
-        if finding.commands.is_empty() && !finding.actor.is_empty() && finding.status != Status::Ok
-        {
-            details.push(format!("Ask the operators of {cluster}."));
+        let here = format!("Run in this cluster ({})", context.local_name());
+        let mut details = finding.fields(false);
+        if let Some((_, instruction)) = details.last_mut() {
+            *instruction = instruction.replacen("Run in this cluster", &here, 1);
         }
-        let remedy = |(index, command): (usize, &String)| Remedy {
-            instruction: if index == 0 { format!("Run in {cluster}:") } else { String::new() },
-            command: command.clone(),
-        };
-        let remedies = finding.commands.iter().enumerate().map(remedy).collect();
+        let remedy =
+            |command: &String| Remedy { instruction: String::new(), command: command.clone() };
+        let remedies = finding.remedy.commands().iter().map(remedy).collect();
         Self {
             mark: status_badge(finding.status),
             subject: String::new(),
@@ -250,7 +250,7 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> FindingR
     if has_page && !is_own_page {
         row.subject_url = context.peer_url(&diagnosis.name, Tab::Overview);
     } else {
-        row.explanation.details.clone_from(&diagnosis.details);
+        row.explanation.details = diagnosis.details.iter().map(|line| ("", line.clone())).collect();
         row.explanation.remedies = diagnosis.steps.iter().map(remedy).collect();
     }
     row

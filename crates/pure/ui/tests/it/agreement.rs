@@ -3,6 +3,7 @@
 //! Each case changes a cluster in which `app` of the peer `ams1` can call `db`, and `web` can call
 //! the peer's `api`. Nothing is dialed. The last tests show the intended differences.
 
+mod codes;
 mod traffic;
 
 use std::sync::Arc;
@@ -274,6 +275,12 @@ fn doctor(sample: &SampleCluster, default_allow: bool) -> Diagnosis {
 
 fn diagnose(sample: &SampleCluster, row: &StoredPeering, default_allow: bool) -> Diagnosis {
     peerings::diagnose(&DiagnosisInput {
+        overview: &peerings::Overview::read(
+            &sample.store,
+            sample,
+            &row.peering.partition,
+            &"fra1".into(),
+        ),
         store: &sample.store,
         row,
         probe: match row.peering.state {
@@ -425,11 +432,11 @@ fn all_three_agree_on_the_state_of_the_peering() {
     for (state, trouble, has_instances, status, label, edge) in [
         (Active, None, true, Status::Ok, "OK", "hide\">Available<"),
         (Active, Some("too large"), true, Warning, IMPAIRED, "Peer degraded"),
-        (Failing, Some("refused"), true, Warning, "BROKEN", "Peer failing"),
+        (Failing, Some("refused"), true, Warning, "BROKEN", "Peer offline"),
         (Failing, Some("refused"), false, Broken, "BROKEN", "No peering"),
-        (Pending, None, true, Warning, "WAITING", "Peer pending"),
+        (Pending, None, true, Warning, "WAITING", "Peer offline"),
         (Pending, None, false, Broken, "WAITING", "No peering"),
-        (Establishing, None, true, Warning, "BROKEN", "Peer pending"),
+        (Establishing, None, true, Warning, "BROKEN", "Peer offline"),
         (Terminated, None, true, Broken, "ENDED", "No peering"),
         (Deleting, None, true, Broken, "ENDED", "No peering"),
     ] {
@@ -447,7 +454,7 @@ fn all_three_agree_on_the_state_of_the_peering() {
         assert_eq!(topology(&sample, OUTBOUND, false), status, "{case}");
         let html = sample.html("fra1/services/web/topology");
         assert!(html.contains(edge), "{case}");
-        assert_eq!(call(&html, OUTBOUND).contains("is failing"), state == Failing, "{case}");
+        assert_eq!(call(&html, OUTBOUND).contains("is FAILING"), state == Failing, "{case}");
     }
 }
 

@@ -173,7 +173,7 @@ proptest! {
     }
     #[test]
     fn arbitrary_url_renders_safely_or_is_rejected(
-        topic in "(overview|call|search|peers|services|nodes|intentions|kv|acls/(tokens|policies|roles|auth-methods))?",
+        topic in "(overview|changes|call|search|peers|services|nodes|intentions|kv|acls/(tokens|policies|roles|auth-methods))?",
         rest in r#"([/%<>"'&=?:_~. -]|[a-z0-9]|create|edit|\PC){0,20}"#,
         query in r#"([/%<>"'&=+]|add|delete|clone|peer|status|source|filter|sort|\PC){0,20}"#,
     ) {

@@ -3,6 +3,7 @@
 mod access;
 mod agreement;
 mod catalog_details;
+mod changes;
 mod decisions;
 mod editing;
 mod escaping;

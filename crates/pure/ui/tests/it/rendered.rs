@@ -12,6 +12,7 @@ use super::sample::{SampleCluster, shell};
 /// The paths of all pages and dialogs for the sample cluster.
 pub(crate) const PAGES: &[&str] = &[
     "fra1/overview",
+    "fra1/changes",
     "fra1/call",
     "fra1/call?source=checkout&destination=stock&destination-peer=ams1",
     "fra1/search?filter=app-04",

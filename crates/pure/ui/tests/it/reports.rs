@@ -9,7 +9,8 @@ use model::{
 };
 use serde_json::json;
 use troubleshoot::{
-    cluster::{ClusterReport, ServerSummary},
+    cluster::{ClusterReport, ServerSummary, gaps},
+    commands::{Command, Credential},
     report::{Code, Finding, Status},
 };
 use ui::{
@@ -142,9 +143,10 @@ fn call_is_confirmed_only_if_every_hop_was_checked() {
     let unknown =
         html(vec![upstream(), Finding::needs(Code::IntentionUnreadable, "The decision", "x:read")]);
     assert!(!unknown.contains("<b>Yes") && unknown.contains("needs x:read"), "{unknown}");
-    let export = Finding::new(Code::ExportMissing, "not exported").actor("ams1").command("fix it");
+    let export =
+        Finding::new(Code::ExportMissing, "not exported").in_peer("ams1").command(Command::Doctor);
     let broken = html(vec![upstream(), export]);
-    for text in ["<b>No.", "not exported", "Run in the peer ams1:", "fix it</pre>"] {
+    for text in ["<b>No.", "not exported", "<b>Fix:</b> Run in peer ams1", "consul doctor</pre>"] {
         assert!(broken.contains(text), "{text}: {broken}");
     }
 }
@@ -168,6 +170,23 @@ fn overview_leads_with_the_doctor_and_names_the_last_backup() {
     let (lead, _) = html.split_once(r#"id="tiles""#).unwrap();
     assert!(lead.contains("2 servers are down"), "{lead}");
     assert!(lead.contains("Last backup: 5 min ago, on s3."), "{lead}");
+}
+
+#[test]
+fn checks_that_a_role_may_not_run_are_one_line_below_the_findings() {
+    let html = |findings: Vec<Finding>| {
+        let mut report = ClusterReport { findings, ..ClusterReport::default() };
+        gaps::settle(&mut report);
+        render("fra1/overview", ReportKind::Doctor, ReportContent::Cluster(Box::new(report)))
+    };
+    let tokens = || Finding::needs(Code::TokenNotChecked, "the expiry", "acl:read");
+    let agents = || Finding::needs(Code::MemberNotChecked, "the pool", "node:read");
+    let all = html(vec![tokens(), agents(), Finding::new(Code::QuorumNoLeader, "2 are down")]);
+    let (above, _) = all.split_once("Not fully checked: agents, token expiry").unwrap();
+    assert!(above.contains("<b>1 finding.") && above.contains("2 are down"), "{above}");
+    assert!(!all.contains("the pool is unknown"), "{all}");
+    assert!(html(vec![tokens()]).contains("OK</span> <b>No problems found."));
+    assert!(html(vec![agents()]).contains("Unknown</span> <b>The diagnosis is incomplete."));
 }
 
 #[test]
@@ -239,7 +258,7 @@ fn polled_report_is_only_its_panel() {
 
 #[test]
 fn commands_in_a_finding_are_shown_as_code() {
-    let finding = Finding::new(Code::QuorumNoLeader, "an odd ` stays").detail("Run `a < b` again.");
+    let finding = Finding::new(Code::QuorumNoLeader, "an odd ` stays").fix("Run `a < b` again.");
     let html = render(CALL, ReportKind::Call, ReportContent::Findings(vec![finding]));
     assert!(html.contains("an odd ` stays") && html.contains("Run <code>a &#60; b</code> again."));
 }
@@ -292,11 +311,14 @@ fn only_a_disconnected_dialer_can_retry() {
 #[test]
 fn every_string_in_a_report_is_escaped() {
     let text = XSS_PAYLOAD;
-    let finding = Finding::new(Code::decode(text), text)
+    let mut finding = Finding::new(Code::decode(text), text)
         .with_status(Status::Broken)
-        .detail(text)
-        .actor(text)
-        .command(text);
+        .effect(text)
+        .evidence(text)
+        .fix(text)
+        .in_peer(text)
+        .on_host(text);
+    finding.remedy.set_received(vec![text.to_owned()], Credential::Unknown);
     let servers = vec![server(text, Some(text))];
     for (path, kind, content) in [
         (CALL, ReportKind::Call, ReportContent::Findings(vec![finding.clone()])),

@@ -11,7 +11,7 @@ use model::{
     mesh::history::PairHistory,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
     mesh::traffic::{Flow, FlowEnd, Traffic},
-    peering::{Freshness, LiveStatus as Stream, StoredPeering},
+    peering::{Freshness, LiveStatus as Stream, StoredPeering, TunnelRole},
 };
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
@@ -30,8 +30,12 @@ const NOW_MS: u64 = 1_797_590_467_000;
 pub(crate) struct SampleCluster {
     pub(crate) store: Store,
     live: LivePeerings,
+    /// The state that the leader reports, by peering ID.
+    states: BTreeMap<Str, PeeringState>,
     /// The status of every stream, as [`Self::set_peering`] left it.
     stream: Option<Stream>,
+    /// Replaces the stored role of every peering.
+    pub(crate) tunnel: Option<TunnelRole>,
     /// The status that agents have reported, by proxy ID.
     pub(crate) proxies: BTreeMap<String, ProxyStatus>,
     /// The recent calls of the proxies that report them, by proxy ID.
@@ -47,7 +51,11 @@ impl query::LeaderView for SampleCluster {
     }
 
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
-        StoredPeering { live: self.stream.clone(), ..row.clone() }
+        let mut row = StoredPeering { live: self.stream.clone(), ..row.clone() };
+        row.tunnel = self.tunnel.or(row.tunnel);
+        let state = self.states.get(&row.peering.id).filter(|_| row.peering.state.is_live());
+        row.peering.state = state.copied().unwrap_or(row.peering.state);
+        row
     }
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
@@ -91,7 +99,9 @@ impl SampleCluster {
         Self {
             store: Store::default(),
             live: LivePeerings::default(),
+            states: BTreeMap::new(),
             stream: None,
+            tunnel: None,
             proxies: BTreeMap::new(),
             flows: BTreeMap::new(),
             histories: Vec::new(),
@@ -122,6 +132,7 @@ impl SampleCluster {
 
     /// Replaces the leader's stream state with that of one peering.
     pub(crate) fn set_peering(&mut self, row: &StoredPeering) {
+        self.states.insert(row.peering.id.clone(), row.peering.state);
         self.stream.clone_from(&row.live);
         self.live = LivePeerings::new([Arc::new(row.clone())]);
     }
@@ -289,6 +300,7 @@ impl SampleCluster {
                 });
             }
             row.peering.state = state;
+            self.states.insert(row.peering.id.clone(), state);
             rows.push(Arc::new(row));
         }
         self.live = LivePeerings::new(rows);

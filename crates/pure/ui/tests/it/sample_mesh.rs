@@ -70,7 +70,8 @@ pub(crate) fn shop() -> SampleCluster {
     let upstreams = json!([upstream("api", ""), upstream("stock", "ams1")]);
     mesh_service(&mut sample, "web", "passing", &upstreams);
     let imported = json!({"ID": "stock-proxy", "Service": "stock-proxy", "Kind": "connect-proxy",
-        "PeerName": "ams1", "Port": 21_000, "Proxy": {"DestinationServiceName": "stock"}});
+        "PeerName": "ams1", "Port": 21_000, "Proxy": {"DestinationServiceName": "stock"},
+        "Connect": {"PeerMeta": {"SNI": ["stock.external"], "SpiffeID": ["spiffe://far/stock"]}}});
     register(&mut sample, imported, "passing");
     for name in ["api", "admin"] {
         mesh_service(&mut sample, name, "passing", &json!([]));

@@ -132,6 +132,16 @@ fn no_page_shows_or_links_to_the_decoys_in_default() {
     }
 }
 
+#[test]
+fn changes_in_default_are_not_listed_in_other_tenancies() {
+    let sample = with_team(super::changes::recorded());
+    for prefix in ["", "~billing/", "_finance/", "_finance/~billing/"] {
+        let html = sample.html(&format!("{prefix}fra1/changes"));
+        assert!(html.contains("<h1>Changes</h1>"), "{prefix}");
+        assert_eq!(html.contains("service-defaults web"), prefix.is_empty(), "{prefix}");
+    }
+}
+
 fn register_api(sample: &mut SampleCluster, scope: Scope, namespace: &str) {
     let mut service = NodeService::new("api".into(), "api".into());
     service.namespace = namespace.into();

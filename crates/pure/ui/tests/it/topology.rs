@@ -58,14 +58,15 @@ fn default_policy_decides_without_an_intention() {
 
 #[test]
 fn allowed_call_is_broken_if_a_hop_is_missing_or_down() {
-    let mut sample = SampleCluster::new();
-    let mut through_gateway = upstream("labels", "ams1");
+    let mut sample = shop();
+    let mut through_gateway = upstream("stock", "ams1");
     through_gateway["MeshGateway"] = json!({"Mode": "local"});
     let upstreams = json!([
         upstream("db", ""),
         upstream("nosuch", ""),
         upstream("checkout", ""),
         upstream("nosuch", "ams1"),
+        upstream("labels", "ams1"),
         through_gateway
     ]);
     mesh_service(&mut sample, "web", "passing", &upstreams);
@@ -76,8 +77,8 @@ fn allowed_call_is_broken_if_a_hop_is_missing_or_down() {
         "No instance of nosuch is registered",
         "checkout has no sidecar",
         "labels has no sidecar",
-        "No instance of nosuch is imported from ams1",
-        "No local mesh gateway is registered",
+        "ams1/nosuch cannot be called",
+        "ams1/stock cannot be called",
     ] {
         let found = rows(&html).into_iter().find(|row| row.contains(reason));
         assert!(found.is_some_and(|row| row.contains(" Broken ")), "{reason}: {:#?}", rows(&html));
@@ -125,11 +126,11 @@ fn call_from_a_peer_needs_an_active_peering() {
     let mut sample = web_and_db();
     let cases = [
         ("ams1", "Available", ""),
-        ("billing", "Degraded", "is degraded"),
-        ("warehouse-gdansk", "Degraded", "is failing"),
-        ("store-porto", "Blocked", "is pending"),
-        ("store-lille", "Blocked", "is terminated"),
-        ("nosuch", "Blocked", "No peer is named nosuch"),
+        ("billing", "Degraded", "does not deliver"),
+        ("warehouse-gdansk", "Degraded", "is FAILING"),
+        ("store-porto", "Blocked", "is PENDING"),
+        ("store-lille", "Blocked", "is TERMINATED"),
+        ("nosuch", "Blocked", "no peer named nosuch"),
     ];
     let sources = cases.map(|(peer, ..)| json!({"Name": "app", "Peer": peer, "Action": "allow"}));
     let consumers = cases.map(|(peer, ..)| json!({"Peer": peer}));
@@ -175,7 +176,7 @@ fn l7_permissions_that_allow_nothing_deny_the_call() {
         let intention_policy = IntentionPolicy { allows_local, allows_peers: false };
         let html =
             sample.data("fra1/services/db/topology").html(&Shell { intention_policy, ..shell() });
-        assert_call(&html, "web → calls db", state, "L7 permissions");
+        assert_call(&html, "web → calls db", state, "An L7 intention");
     }
     let permission = |action, path| json!({"Action": action, "HTTP": {"PathPrefix": path}});
     let shadowed = [permission("deny", "/"), permission("allow", "/v1")];
@@ -184,7 +185,7 @@ fn l7_permissions_that_allow_nothing_deny_the_call() {
     let intention_policy = IntentionPolicy { allows_local: true, allows_peers: false };
     let html =
         sample.data("fra1/services/db/topology").html(&Shell { intention_policy, ..shell() });
-    assert_call(&html, "web → calls db", "Broken Deny", "denies every request");
+    assert_call(&html, "web → calls db", "Broken Deny", "allows no request");
 }
 
 #[test]

@@ -68,6 +68,10 @@ fn failing_pair_comes_first_with_its_last_hour() {
 #[test]
 fn deliberate_denials_are_no_errors_of_a_service() {
     let mut sample = shop();
+    sample.write_config_entry(&serde_json::json!({
+        "Kind": "service-intentions", "Name": "admin",
+        "Sources": [{"Name": "api", "Action": "deny"}],
+    }));
     let denied = flow(Inbound, ["api", "admin"], &[(Reason::Denied, 100)]);
     sample.flows.insert("admin-sidecar-proxy".to_owned(), vec![denied]);
     let admin = row(&sample.html("fra1/services"), "admin");

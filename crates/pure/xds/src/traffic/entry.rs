@@ -350,6 +350,7 @@ impl<'a> Entry<'a> {
             return None;
         }
         let reasons = [
+            ("[consul-removed-hosts]", Reason::HostRemoved),
             ("rbac_", Reason::Denied),
             ("jwt_", Reason::JwtRejected),
             ("ext_authz", Reason::Extension),

@@ -187,7 +187,7 @@ pub(super) fn spawn_proxy_reports(agent: &Agent) {
 /// informed of the cluster's size. Tells the other members while syncing fails.
 pub(super) fn spawn_sync_triggers(agent: &Agent) {
     spawn(agent, |agent| async move {
-        let monitor = Box::pin(super::doctor::sync_monitor::run(&agent));
+        let monitor = Box::pin(super::diagnosis::doctor::sync_monitor::run(&agent));
         agent.stopping().run_until_cancelled(monitor).await;
     });
     spawn(agent, |agent| async move {

@@ -9,7 +9,7 @@ use pki::PeeringCertificate;
 use rpc::budget::{Budget, MAX_UNAUTHORIZED_BYTES};
 use server::{ClusterClient, ClusterLinks, Server};
 
-use super::doctor::{DoctorState, ReportService};
+use super::diagnosis::doctor::{DoctorState, ReportService};
 use super::followed_cluster;
 use super::options::{client_options, server_options};
 use crate::{

@@ -25,7 +25,7 @@ use crate::{
     gossip::addresses::{discover, resolve},
     storage::{
         cluster_secret::SecretFile, data_dir::DataDir, known_voters::KnownVoters, last_seen,
-        node_id,
+        node_id, small_file,
     },
     tls::rpc::RpcTls,
 };
@@ -50,6 +50,10 @@ pub(super) async fn recover(config: &AgentConfig, error: StartError) -> Result<(
     };
     let _lock = DataDir::acquire(data_dir)?;
     let damage = format!("{}: {cause}", path.display());
+    // No port is open during the wait, so `consul doctor` reads the cause from a file.
+    if let Err(error) = small_file::replace(&data_dir.join(model::agent_ca::DAMAGE_FILE), &damage) {
+        tracing::warn!(%error, "failed to record the damage for consul doctor");
+    }
     let rpc = open_client(config, data_dir)?;
     let leader = wait_for_quorum(&rpc, config, &voters, &damage).await;
     rpc.shutdown().await;

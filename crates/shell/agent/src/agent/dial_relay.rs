@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use serde_json::json;
 use server::DialRequest;
 
-use super::{Agent, gateway_dials, member_calls};
+use super::{Agent, diagnosis::gateway_dials, member_calls};
 
 /// Maximum number of dial requests that are relayed at once. It limits the test connections that
 /// peers can cause with their inquiries.

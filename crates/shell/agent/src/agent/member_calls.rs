@@ -133,7 +133,9 @@ pub(super) fn dispatch<'a>(
 ) -> BoxFuture<'a, Result<Value, String>> {
     Box::pin(async move {
         match method {
-            super::gateway_dials::METHOD => super::gateway_dials::serve(agent, request).await,
+            super::diagnosis::gateway_dials::METHOD => {
+                super::diagnosis::gateway_dials::serve(agent, request).await
+            }
             _ => Err(format!("the agent lacks the method {method:?}; upgrade it")),
         }
     })

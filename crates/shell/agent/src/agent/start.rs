@@ -136,7 +136,7 @@ fn start_once(
         };
         node.doctor.attach(&agent);
         background::spawn_agent_ca(&agent, managed);
-        super::doctor::stored_data::check_at_startup(&agent);
+        super::diagnosis::doctor::stored_data::check_at_startup(&agent);
         *agent.shared.data_dir.lock() = data_dir_lock;
         *agent.shared.socket_files.lock() = Some(socket_files);
         if let Err(error) = start_local_state(&agent, definitions).await {

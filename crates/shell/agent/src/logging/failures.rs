@@ -76,7 +76,17 @@ impl LoggedFailures {
         let report = |failure: &Failure| {
             let (code, summary) = describe(*failure);
             let messages = record.current(*failure, self.epoch.elapsed());
-            finding(code, format!("{node} {summary}"), &messages)
+            // Another agent causes these, and is where to repair them.
+            let is_remote = matches!(
+                failure,
+                Failure::JoinRefused
+                    | Failure::Gossip
+                    | Failure::Rpc
+                    | Failure::Membership
+                    | Failure::ProxyToken
+            );
+            let found = finding(code, format!("{node} {summary}"), &messages)?;
+            Some(if is_remote { found } else { found.on_host(node) })
         };
         Failure::ALL.iter().filter_map(report).collect()
     }
@@ -193,10 +203,11 @@ mod tests {
         notice!(error, "no failure");
         let findings = logged.current_findings("c1");
         assert_eq!(Vec::from_iter(findings.iter().map(|it| it.code.as_str())), ["failure.storage"]);
-        assert!(findings[0].details[0].ends_with(" ago: reworded"), "{findings:?}");
-        assert!(findings[0].details[1].ends_with("  ; path: x"), "{findings:?}");
+        assert!(findings[0].evidence[0].ends_with(" ago: reworded"), "{findings:?}");
+        assert!(findings[0].evidence[1].ends_with("  ; path: x"), "{findings:?}");
+        assert_eq!(findings[0].remedy.host, "c1");
         Failure::Storage.clear("a");
-        assert_eq!(logged.current_findings("c1")[0].details.len(), 2);
+        assert_eq!(logged.current_findings("c1")[0].evidence.len(), 1);
         Failure::Storage.clear_all();
         assert!(logged.current_findings("c1").is_empty());
     }
@@ -214,9 +225,9 @@ mod tests {
             });
         }
         let findings = logged.current_findings("c1");
-        assert_eq!((findings.len(), findings[0].details.len()), (1, 2));
+        assert_eq!((findings.len(), findings[0].evidence.len()), (1, 1));
         assert_eq!(findings[0].code, Code::FailureRepeated);
-        assert!(findings[0].details[0].ends_with("a new message"));
+        assert!(findings[0].evidence[0].ends_with("a new message"));
     }
 
     #[tokio::test(start_paused = true)]

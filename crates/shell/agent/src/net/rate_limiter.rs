@@ -137,6 +137,17 @@ impl RateLimiter {
         self.state().rejected_at.map(|at| Instant::now().duration_since(at).as_secs())
     }
 
+    /// Returns the rates in effect, each as `read_rate = 100`.
+    pub(crate) fn settings(&self) -> Vec<String> {
+        let state = self.state();
+        let buckets = [("read_rate", state.reads), ("write_rate", state.writes)];
+        drop(state);
+        buckets
+            .into_iter()
+            .filter_map(|(key, it)| Some(format!("{key} = {}", it?.rate())))
+            .collect()
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.shared.state.lock()
     }
@@ -180,5 +191,6 @@ mod tests {
         limiter.reload(limits(RequestLimitMode::Enforcing));
         assert_eq!(limiter.admit(Rpc::Write("KVS.Apply")), Err(RateLimited::Write));
         assert_eq!(limiter.seconds_since_rejection(), Some(0));
+        assert_eq!(limiter.settings(), ["write_rate = 0"]);
     }
 }

@@ -52,6 +52,8 @@ impl DataDir {
         }
         // The process ID is only informational, so ignore errors such as a full disk.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
+        // This file describes the previous holder of the lock, and rarely exists.
+        let _ = std::fs::remove_file(directory.join(model::agent_ca::DAMAGE_FILE));
         Ok(Self { _lock: lock })
     }
 }

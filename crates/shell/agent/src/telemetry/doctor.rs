@@ -11,7 +11,7 @@ use troubleshoot::{
 use super::gauges::Gauge;
 use crate::{
     Agent,
-    agent::doctor::local::{self, Inspection, TokenLookup},
+    agent::diagnosis::doctor::local::{self, Inspection, TokenLookup},
 };
 
 /// Maximum number of series of `agent.sync.blocked`. `consul doctor` names the rest.

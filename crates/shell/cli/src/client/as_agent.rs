@@ -13,7 +13,7 @@ use crate::host::{Host, SavedTokens};
 use crate::report::Failure;
 
 /// Returns `true` if `saved`, as `[NAMESPACE/]SERVICE`, matches all that the user has named.
-fn is_selected(saved: &str, name: Option<&str>, namespace: Option<&str>) -> bool {
+pub(crate) fn is_selected(saved: &str, name: Option<&str>, namespace: Option<&str>) -> bool {
     let (saved_namespace, service) = saved.split_once('/').unwrap_or((DEFAULT, saved));
     let Some(name) = name else {
         return namespace.is_none_or(|it| it == "*" || it == saved_namespace);
@@ -40,23 +40,18 @@ impl ClientFlags {
         Ok(token.map(|token| self.with_token(&token)))
     }
 
-    /// Returns these flags with a token of this host: its agent token, or else a service's token
-    /// that the user has saved, which needs no root.
-    pub(crate) fn as_host(&self, environment: &Environment) -> Option<Self> {
-        let hosts = [false, true].map(|foreground| Host::detect(environment, foreground));
-        let as_agent = |host: &Host| self.as_agent(host, environment).ok()?;
-        let agent = hosts.iter().flatten().find_map(as_agent);
-        agent.or_else(|| self.with_saved_service(environment, &|_| true))
+    pub(crate) fn named_namespace(&self, environment: &Environment) -> Option<String> {
+        super::flag_or_env(&self.namespace, environment, "CONSUL_NAMESPACE")
     }
 
     /// Returns these flags with the saved token of the service `name`, or else of any service in
     /// the namespace that the flags select. A partition in `name` is left to the agent to check.
     pub(crate) fn as_service(&self, environment: &Environment, name: Option<&str>) -> Option<Self> {
-        let selected = super::flag_or_env(&self.namespace, environment, "CONSUL_NAMESPACE");
+        let selected = self.named_namespace(environment);
         self.with_saved_service(environment, &|saved| is_selected(saved, name, selected.as_deref()))
     }
 
-    fn with_saved_service(
+    pub(crate) fn with_saved_service(
         &self,
         environment: &Environment,
         is_wanted: &dyn Fn(&str) -> bool,
@@ -74,14 +69,14 @@ impl ClientFlags {
             || variables.iter().any(|name| environment.variables.contains_key(*name))
     }
 
-    fn socket_address(&self, environment: &Environment) -> Option<SocketAddr> {
+    pub(crate) fn socket_address(&self, environment: &Environment) -> Option<SocketAddr> {
         let flag = self.address.as_deref().filter(|address| !address.is_empty());
         let address = flag.or_else(|| environment.variable("CONSUL_HTTP_ADDR"));
         let address = address.unwrap_or("127.0.0.1:8500").trim_start_matches("http://");
         address.replace("localhost:", "127.0.0.1:").parse().ok()
     }
 
-    fn with_token(&self, token: &Secret<String>) -> Self {
+    pub(crate) fn with_token(&self, token: &Secret<String>) -> Self {
         Self { token: Some(token.expose().clone()), token_file: None, ..self.clone() }
     }
 }

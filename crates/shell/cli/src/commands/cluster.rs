@@ -6,6 +6,7 @@ mod first_tokens;
 pub(crate) mod hosts;
 mod https;
 mod init;
+pub(crate) mod inspection;
 mod join;
 mod leave;
 mod local_agent;

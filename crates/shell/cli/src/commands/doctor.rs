@@ -1,14 +1,15 @@
 //! `consul doctor`.
 
 use rustix::process::geteuid;
-use troubleshoot::cluster::{ClusterReport, FailingCall, ServerSummary, list_names};
+use troubleshoot::cluster::{ClusterReport, FailingCall, ServerSummary, gaps, host, list_names};
 use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
 use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::commands::cluster::inspection::inspect_host;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::host::has_packaged_units;
+use crate::host::{NO_AGENT_HINT, has_packaged_units};
 use crate::output::findings;
 use crate::output::go_json::Layout;
 use crate::output::{columns, terminal};
@@ -43,6 +44,7 @@ impl Subcommand for Doctor {
              agent, also without a leader. It groups the problems by their cause, and prints the \
              worst first, each with its remedy.",
             "$ consul doctor",
+            "A fault in this host's own set-up comes first, and is also found without an agent.",
             "A host of `consul cluster init` or `join` needs no token. A token of a partition or \
              namespace that may write all services there diagnoses that part. Any other needs \
              operator:read, and for a complete diagnosis agent:read, node:read, service:write, \
@@ -92,7 +94,16 @@ impl Subcommand for Doctor {
             };
             Failure::new(format!("Error diagnosing the cluster: {cause}")).exit(EXIT_COULD_NOT_RUN)
         };
-        let response = client.get("/v1/operator/doctor").send_ok().await.map_err(failed)?;
+        let response = client.get("/v1/operator/doctor").send_ok().await;
+        let is_refused = response.as_ref().is_err_and(|it| it.to_string().contains(NO_AGENT_HINT));
+        let facts = inspect_host(&self.http, call.environment, !is_refused);
+        if let Some(facts) = facts
+            && let Some(fault) = host::finding(&facts)
+        {
+            let cluster = response.and_then(|response| response.json()).ok();
+            return Ok(host_report(facts.node, fault, cluster, is_json, self.all));
+        }
+        let response = response.map_err(failed)?;
         let mut diagnosis: ClusterReport = response.json().map_err(failed)?;
         if !self.all && diagnosis.status == Status::Broken {
             diagnosis.findings.retain(|finding| !OVERVIEWS.contains(&finding.code));
@@ -106,9 +117,45 @@ impl Subcommand for Doctor {
     }
 }
 
+/// Reports a `fault` of this host before the agent's view of the `cluster`, which it distorts.
+fn host_report(
+    node: String,
+    fault: Finding,
+    cluster: Option<ClusterReport>,
+    is_json: bool,
+    shows_all: bool,
+) -> Report {
+    let has_run = cluster.is_some();
+    let mut all =
+        cluster.unwrap_or_else(|| ClusterReport { agent: node, ..ClusterReport::default() });
+    all.status = all.status.worse(fault.status);
+    all.findings.insert(0, fault);
+    let is_shortened = !is_json && !shows_all && all.findings.len() > 1;
+    if is_shortened {
+        all.findings.truncate(1);
+    }
+    let mut report = if is_json {
+        Report::json(&serde_json::json!(all), Layout::Compact)
+    } else {
+        Report::text(format_report(&all, shows_all))
+    };
+    if is_shortened {
+        report = report.notice("For the findings that may follow from it, run consul doctor -all.");
+    }
+    if has_run {
+        report.exit(all.status.exit_code())
+    } else {
+        report
+            .notice("The cluster was not checked; run consul doctor on another host.")
+            .exit(EXIT_COULD_NOT_RUN)
+    }
+}
+
 /// Formats the findings first, because they hold the cause.
 fn format_report(report: &ClusterReport, shows_all: bool) -> String {
+    let found: Vec<_> = report.findings.iter().filter(|it| !gaps::is_gap(it)).cloned().collect();
     let mut blocks = Vec::new();
+    blocks.extend(gaps::line(&report.findings).as_deref().map(terminal::escape_line));
     if shows_all && !report.calls.is_empty() {
         let header = ["Source", "Destination", "Status", "Calls"].map(String::from);
         blocks.push(columns::table([header].into_iter().chain(report.calls.iter().map(call_row))));
@@ -124,8 +171,9 @@ fn format_report(report: &ClusterReport, shows_all: bool) -> String {
             terminal::escape_line(&list_names(&report.left))
         ));
     }
-    let outcome = match (report.status, report.findings.len()) {
+    let outcome = match (report.status, found.len()) {
         (Status::Ok, 0) => "no problems found".to_owned(),
+        (_, 0) => "the diagnosis is incomplete".to_owned(),
         (_, 1) => "1 finding".to_owned(),
         (_, count) => format!("{count} findings"),
     };
@@ -137,16 +185,16 @@ fn format_report(report: &ClusterReport, shows_all: bool) -> String {
     let scope = scope.map(|it| format!(" Checked only the servers and {it}.")).unwrap_or_default();
     blocks.push(format!("{status}: {outcome}, as seen from {agent}.{tolerance}{scope}"));
     let rest = blocks.join("\n\n");
-    if report.findings.is_empty() {
+    if found.is_empty() {
         return rest;
     }
     let budget = if shows_all { usize::MAX } else { MAX_LINES - rest.lines().count() - 1 };
-    format!("{}\n\n{rest}", fit(&report.findings, budget).join("\n"))
+    format!("{}\n\n{rest}", fit(&found, budget).join("\n"))
 }
 
 /// Returns at most `budget` lines: the first findings in full, and then the summaries of others.
 fn fit(all: &[Finding], budget: usize) -> Vec<String> {
-    let full = |finding: &Finding| findings::lines(finding, !finding.actor.is_empty());
+    let full = |finding: &Finding| findings::lines(finding, !finding.remedy.peer.is_empty());
     let blocks: Vec<Vec<String>> = all.iter().map(full).collect();
     if blocks.iter().map(Vec::len).sum::<usize>() <= budget {
         return blocks.concat();

@@ -81,10 +81,15 @@ impl Subcommand for Maint {
         if !is_toggle && !self.service.is_empty() {
             return invalid("Service requires either -enable or -disable");
         }
-        let client = call.client(&self.http)?;
         if !is_toggle {
-            return list_maintenance(&client).await;
+            return list_maintenance(&call.client(&self.http)?).await;
         }
+        let client =
+            call.client_or(&self.http, |flags, environment| match self.service.as_str() {
+                "" => flags.as_node(environment),
+                service => flags.as_instance(environment, service),
+            })?;
+        let changes_nothing = self.disable && self.is_in_maintenance(&client).await == Some(false);
         let (action, new_state) =
             if self.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
         let (target, service_suffix) = match self.service.as_str() {
@@ -94,12 +99,32 @@ impl Subcommand for Maint {
         let request = self.maintenance_request(&client).query("enable", self.enable.to_string());
         let request = if self.enable { request.query("reason", &*self.reason) } else { request };
         request.send_ok().await.context(&format!("Error {action} {target} maintenance"))?;
+        // Scripts rely on the output and the exit code of a repeated command, so only warn.
+        let warning = changes_nothing.then(|| {
+            format!(
+                "nothing was changed, because this agent's {target} was not in maintenance. Run \
+                 the command on the affected node; `consul maint` there lists what to disable."
+            )
+        });
         let target = if target == "node" { "Node" } else { "Service" };
-        Ok(Report::text(format!("{target} maintenance is now {new_state}{service_suffix}")))
+        Ok(Report::text(format!("{target} maintenance is now {new_state}{service_suffix}"))
+            .warnings(warning.as_deref().into_iter()))
     }
 }
 
 impl Maint {
+    /// Returns `None` if the checks cannot be read. A token that may end the maintenance may also
+    /// read its check.
+    async fn is_in_maintenance(&self, client: &Client) -> Option<bool> {
+        let request = client.get("/v1/agent/checks");
+        let (request, id) = match self.service.as_str() {
+            "" => (request.override_query("ns", "default"), "_node_maintenance".to_owned()),
+            service => (request, format!("_service_maintenance:{service}")),
+        };
+        let checks: BTreeMap<String, Check> = request.fetch().await.ok()?;
+        Some(checks.values().any(|check| check.check_id.eq_ignore_ascii_case(&id)))
+    }
+
     fn maintenance_request<'a>(&self, client: &'a Client) -> Request<'a> {
         match self.service.as_str() {
             "" => client.put("/v1/agent/maintenance"),

@@ -1,6 +1,7 @@
 //! `consul troubleshoot`: diagnoses the service mesh.
 
 mod call;
+mod changes;
 mod ports;
 mod proxies;
 mod proxy;
@@ -9,6 +10,7 @@ mod traffic;
 mod upstreams;
 
 pub(crate) use call::Call;
+pub(crate) use changes::Changes;
 pub(crate) use ports::Ports;
 pub(crate) use proxies::Proxies;
 pub(crate) use proxy::Proxy;
@@ -27,6 +29,8 @@ pub(crate) const GROUP: HelpPage = HelpPage {
         "$ consul troubleshoot call web peer:east/api",
         "To see the rate, success and latency of the calls between services:",
         "$ consul troubleshoot traffic",
+        "To see what changed recently:",
+        "$ consul troubleshoot changes",
         "To check every sidecar and gateway of the cluster:",
         "$ consul troubleshoot proxies",
         "To list the upstreams of a local Envoy, and check one of them:",

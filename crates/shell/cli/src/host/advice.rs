@@ -11,9 +11,6 @@ use crate::report::Failure;
 /// Hint appended when the agent's address refuses the connection.
 pub(crate) const NO_AGENT_HINT: &str =
     "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
-/// Replaces [`NO_AGENT_HINT`] on a host that the set-up has configured.
-const STOPPED_AGENT_HINT: &str = "; no agent is listening at this address: repeat this host's \
-                                  `consul cluster init` or `join` to start it, or set -http-addr";
 
 fn is_set_up(environment: &Environment) -> bool {
     !agent_users(environment).is_empty()
@@ -27,7 +24,12 @@ pub(crate) fn with_advice(failure: Failure, environment: &Environment) -> Failur
     {
         failure.append(&format!("\n{advice}"))
     } else if text.contains(NO_AGENT_HINT) && is_set_up(environment) {
-        failure.replace(NO_AGENT_HINT, STOPPED_AGENT_HINT)
+        let sudo = if has_packaged_units() { "sudo " } else { "" };
+        let remedy = format!(
+            "; no agent is listening at this address: run `{sudo}consul doctor` to check this \
+             host's agent, or set -http-addr"
+        );
+        failure.replace(NO_AGENT_HINT, &remedy)
     } else {
         failure
     }

@@ -37,6 +37,12 @@ impl Host {
         })
     }
 
+    /// Returns the layouts that this user can use, the package's first.
+    pub(crate) fn layouts(environment: &Environment) -> Vec<Self> {
+        let packaged = systemd::has_packaged_units().then(Self::packaged);
+        packaged.into_iter().chain([Self::detect(environment, true)]).flatten().collect()
+    }
+
     fn packaged() -> Result<Self, Failure> {
         if !geteuid().is_root() {
             return Err(Failure::new(

@@ -25,6 +25,7 @@ const DATA_FILES: &[&str] = &[
     AGENT_LOCK,
     model::agent_ca::DIRECTORY,
     "auto-config.json",
+    model::agent_ca::DAMAGE_FILE,
     "checks",
     "cluster.json",
     "datacenter",

@@ -10,6 +10,7 @@ fn toggles_node_and_service_maintenance() {
     let server = MockServer::start(vec![
         MockResponse::new("PUT", "/v1/agent/maintenance", 200, ""),
         MockResponse::new("PUT", "/v1/agent/service/maintenance/web-1", 200, ""),
+        MockResponse::new("GET", "/v1/agent/checks", 403, ""),
     ]);
     let run = CliRunner::against(&server);
     let outcome = run.consul(&["maint", "-enable", "-reason=new disks"]);
@@ -18,6 +19,7 @@ fn toggles_node_and_service_maintenance() {
     assert_eq!(outcome, success("Service maintenance is now disabled for \"web-1\"\n"));
     let expected_requests = [
         "PUT /v1/agent/maintenance?enable=true&reason=new+disks",
+        "GET /v1/agent/checks",
         "PUT /v1/agent/service/maintenance/web-1?enable=false",
     ];
     assert_eq!(server.request_lines(), expected_requests);

@@ -232,7 +232,8 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "peering terms set",
         "CP",
-        "name group ends import import-all import-none hide-instances max-rate max-connections",
+        "name group ends import import-add import-all import-none hide-instances \
+         max-rate max-connections",
     ),
     ("reload", "C", ""),
     ("rtt", "C", "wan"),
@@ -259,6 +260,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ),
     // `troubleshoot call` and `troubleshoot proxies` exist only in Proconsul.
     ("troubleshoot call", "CM", "peer node dns path format"),
+    ("troubleshoot changes", "CSM", "since kind service peer node limit format"),
     ("troubleshoot proxies", "CSM", "service format"),
     ("troubleshoot traffic", "CSM", "service source destination peer failing format"),
     ("troubleshoot ports", "", "host ports"),

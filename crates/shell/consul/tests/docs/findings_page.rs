@@ -65,6 +65,7 @@ The [statuses](../diagnosis/troubleshooting.md#read-the-findings) determine the 
 
 A row lists the usual status first. A fault at a destination is a warning if other instances still get the calls.
 A trace reports any broken hop as unknown if the latest calls succeeded, or if the fault may not affect the caller.
+`consul doctor` reports planned work as a [warning until calls fail](../diagnosis/cluster.md#gate-a-deployment).
 
 | Command | Findings |
 | --- | --- |
@@ -233,14 +234,14 @@ The [checks of the doctor](peering.md#checks-of-the-doctor) show which problem l
 
 ### Conditions of a peering
 
-The JSON of `consul peering doctor` has a `Kind` for each finding, and no code. These conditions have no
+The JSON of `consul peering doctor` has a `Kind` for each finding, and a `Code` if that is `Coded`. These conditions have no
 counterpart in a trace:
 
 {Conditions of a peering}
 
 ### Terms and tunnels
 
-These findings also appear in `consul doctor` and in a trace.
+These findings also appear in the other reports about the calls that they affect.
 
 {Terms and tunnels}
 

@@ -23,6 +23,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
         source: param("source"),
         destination: param("destination"),
         peer: param("peer"),
+        lists_changes: true,
         only_failing: match call.params.get("status") {
             "" => false,
             "failing" => true,

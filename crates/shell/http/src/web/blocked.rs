@@ -17,6 +17,7 @@ pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
             (&["internal/ui/services", "internal/ui/nodes", "peerings", "kv/"], "")
         }
         PageKind::Call(_) => (&["agent/troubleshoot/call", "catalog/services"], ""),
+        PageKind::Changes => (&["operator/changes"], ""),
         PageKind::Settings => (&[], ""),
         PageKind::Peers => (&["peerings"], ""),
         PageKind::Peer { name, .. } => (&["peering/"], name),

@@ -9,6 +9,7 @@ async fn consul_bookmarks_open_and_unknown_tenancies_do_not() {
     let cluster = Cluster::with_config("").await;
     for (path, status, text) in [
         ("/ui/dc1/overview/server-status", 200, "<h1>Overview</h1>"),
+        ("/ui/dc1/changes", 200, "<h1>Changes</h1>"),
         ("/ui/settings", 200, "<h1>Settings</h1>"),
         ("/ui/_nosuch/dc1/services", 404, "There is no partition"),
         ("/ui/~nosuch/dc1/services", 404, "There is no namespace"),
@@ -38,10 +39,12 @@ async fn reports_need_the_permissions_of_their_endpoints() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_and_search_honor_blocked_endpoints() {
-    let config = r#"http_config { block_endpoints = ["/v1/operator/doctor", "/v1/kv"] }"#;
+    let config = r#"http_config { block_endpoints = ["/v1/operator/doctor", "/v1/kv",
+        "/v1/operator/changes"] }"#;
     let cluster = Cluster::with_config(config).await;
     let doctor = cluster.get("/ui/dc1/overview?report=doctor").await.body;
     assert!(doctor.contains("could not run: Endpoint is blocked"), "{doctor}");
+    assert_eq!(cluster.get("/ui/dc1/changes").await.status, 403);
     let search = cluster.get("/ui/dc1/search?filter=a").await;
     assert!(search.status == 200 && search.body.contains("Keys were not searched"), "{search:?}");
     cluster.agent.shutdown().await;

@@ -225,7 +225,12 @@ mod tests {
     }
 
     fn ack(stream: u64, updates: u64, error: Option<&str>) -> Acknowledgement {
-        Acknowledgement { stream, updates, error: error.map(Into::into), removals_index: None }
+        Acknowledgement {
+            stream,
+            updates,
+            error: error.map(Into::into),
+            ..Acknowledgement::default()
+        }
     }
 
     #[test]

@@ -217,6 +217,8 @@ impl StatusBoard {
             return false;
         }
         record.status.last_acknowledged_at = Some(now());
+        // With a second stream, another process has taken over.
+        record.status.stopped |= ack.stopping && record.streams.len() == 1;
         if let Some(message) = ack.error {
             let message = message.chars().take(ProxyStatus::MAX_TEXT_BYTES).collect();
             record.status.last_rejection =
@@ -316,6 +318,7 @@ impl Reporter {
             let record = self.board.record(&mut records, &self.proxy);
             let progress = Progress::new(self.software.clone(), self.ack_key);
             record.streams.insert(self.stream, Box::new(progress));
+            record.status.stopped = false;
             self.take_over(record);
         }
         self.edit_progress(|progress| progress.observe(update, Instant::now()));

@@ -112,7 +112,7 @@ impl Client {
         if self.remote.as_ref().is_some_and(|remote| remote.is_removed()) {
             let uri = &self.uri;
             return Err((
-                Reason::Denied,
+                Reason::HostRemoved,
                 format!("denied request from {uri:?}: {HOST_WAS_REMOVED}"),
             ));
         }

@@ -188,7 +188,7 @@ impl Applier {
         if rt::PlantedBug::DoubleApply.is_planted() {
             envelope.request_id.0 ^= id.index;
         }
-        let applied = self.store.apply_with_wall_clock(id.index, &envelope, annotations.wall_clock);
+        let applied = self.store.apply_annotated(id.index, &envelope, &annotations);
         let took = rt::now().saturating_duration_since(started_at);
         self.metrics.measure("raft.fsm.apply", took);
         if let Some(series) = fsm_series(&envelope.command) {

@@ -121,18 +121,21 @@ async fn retry_is_applied_once_or_reports_an_unknown_outcome() {
     first.transfer_leadership(None).await.unwrap();
     let leader = cluster.server(cluster.leader().await);
     let retry = put_command("once", 2);
-    leader.propose_retry(request, &retry, known_index).await.unwrap();
+    leader.propose_retry(request, &retry, known_index, None).await.unwrap();
     for _ in 0..17 {
         try_join_all((0..1_000).map(|_| put(&leader, "other", 1))).await.unwrap();
     }
-    let error = leader.propose_retry(request, &retry, known_index).await.unwrap_err();
+    let error = leader.propose_retry(request, &retry, known_index, None).await.unwrap_err();
     assert!(matches!(error, ProposeError::ReplyEvicted), "{error}");
     assert_eq!(keys(&leader)["once"], written_at);
     let mut snapshot = Vec::new();
     leader.store().write_snapshot_to(&mut snapshot).unwrap();
     let restored = state::Store::read_snapshot_from(&mut std::io::Cursor::new(snapshot)).unwrap();
     assert!(restored.may_have_evicted(request, written_at - 1));
-    leader.propose_retry(rt::request_id(), &retry, Some(leader.store().index())).await.unwrap();
+    leader
+        .propose_retry(rt::request_id(), &retry, Some(leader.store().index()), None)
+        .await
+        .unwrap();
     cluster.converge().await;
 }
 

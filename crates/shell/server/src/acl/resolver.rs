@@ -68,6 +68,19 @@ impl AclResolver {
         Self { identities: IdentityCache::new(replica.options()), replica }
     }
 
+    /// Returns the accessor ID that the record of changes gives for `caller`, if it has a token.
+    pub(crate) fn accessor(&self, caller: &Caller) -> Option<Str> {
+        let identity = self.resolve(caller).ok()?;
+        (!identity.accessor().is_empty()).then(|| identity.accessor().clone())
+    }
+
+    /// Like [`Self::accessor`], but `None` for a command that records no change.
+    pub(crate) fn accessor_for(&self, caller: &Caller, command: &state::Command) -> Option<Str> {
+        let is_needed = self.replica.options().acl.enabled
+            && state::changes::needs_accessor(&self.replica.store(), command);
+        if is_needed { self.accessor(caller) } else { None }
+    }
+
     /// Resolves a caller to its identity.
     ///
     /// # Errors

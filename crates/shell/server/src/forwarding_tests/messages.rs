@@ -81,6 +81,8 @@ async fn peering_and_mesh_operations_survive() {
             is_dns_denied: false,
             is_dns_required: false,
             skips_export_dials: false,
+            time_limit_ms: None,
+            requester: None,
         };
         assert_eq!(run(cluster, diagnose).await.len(), 1);
     }

@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock};
 
 use model::{
     Caller, Tenancy,
-    acl::{Access, Permission, Resource},
+    acl::{Access, Permission, Required, Resource},
 };
 use raft::rt;
 use state::{
@@ -30,7 +30,7 @@ use crate::{
         tunnel_reports::TunnelReports,
     },
     operation::OperationRouter,
-    replica::Replica,
+    replica::{Replica, accessor::attribute_to},
     status::StatusReporter,
 };
 
@@ -161,7 +161,10 @@ impl Executor {
         }
         let unverified = self.as_unverified(caller, command);
         let command = unverified.as_deref().unwrap_or(command);
-        self.replica.commit_attempt(submission.id, submission.repeated_after(), command).await
+        let accessor = self.acl.accessor_for(caller, command);
+        self.replica
+            .commit_attempt(submission.id, submission.repeated_after(), command, accessor)
+            .await
     }
 
     /// Requires for a v2 export the permission of the config entry that is generated from it.
@@ -239,6 +242,9 @@ impl Executor {
             }
             return Ok(outcome);
         }
+        if let Operation::DiagnosePeerings(params) = &mut operation {
+            params.list_changes_for(&*self.acl.resolve(caller)?);
+        }
         if let Operation::RemoveHost(crate::RemoveHost { is_confined, .. })
         | Operation::InspectRemoval(crate::InspectRemoval { is_confined, .. }) = &mut operation
         {
@@ -250,15 +256,19 @@ impl Executor {
         let needs_host =
             matches!(operation, Operation::SignLeaf(_) | Operation::DialFromGateways(_));
         let host = if needs_host { self.acl.resolve(caller)?.host() } else { None };
+        // A join or a login has its own credential, and is not the work of the anonymous token.
+        let is_attributed =
+            operation.effect() != Effect::None && !matches!(required, Required::Nothing);
+        let accessor = if is_attributed { self.acl.accessor(caller) } else { None };
         if operation.one_time_credential().is_none() {
-            return self.operations.operate(request, host, operation).await;
+            return attribute_to(accessor, self.operations.operate(request, host, operation)).await;
         }
         // If the connection fails after the credential was used, the operation must still commit,
         // and its next attempt must wait for that instead of using the credential again.
         let (running, router) = (self.running.enter(request).await?, Arc::clone(&self.operations));
         let to_completion = async move {
             let _running = running;
-            router.operate(request, host, operation).await
+            attribute_to(accessor, router.operate(request, host, operation)).await
         };
         rt::SpawnOnDrop::new(to_completion).await
     }

@@ -13,6 +13,7 @@ use crate::{
     ArchiveUpload, Consistency, RestoreOptions, RpcError, SaveArchive, SavedArchive,
     archives::{self, Destination, RestoreMode, Restored},
     forward::{Effect, Hold, Leader, LeaderRoute},
+    replica::accessor::attribute_to,
 };
 
 const STANDBY_DENIAL: &str = "nothing was restored: this server is a standby and knows only \
@@ -118,8 +119,8 @@ impl LocalBackend {
         // replaced all tokens.
         self.authorize_snapshot(caller)?;
         let token = caller.token().cloned();
-        rt::SpawnOnDrop::new(Arc::clone(&self.restorer).restore_archive(upload, params, token))
-            .await
+        let restore = Box::pin(Arc::clone(&self.restorer).restore_archive(upload, params, token));
+        rt::SpawnOnDrop::new(attribute_to(self.acl.accessor(caller), restore)).await
     }
 
     /// Requires `acl:write`, because an archive contains every secret and a restore can inject any

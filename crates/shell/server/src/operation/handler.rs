@@ -1,4 +1,4 @@
-//! What each operation declares: its effect, its permissions and how it runs. The implementations
+//! Declares the effect, the permissions and the handler of each operation. The implementations
 //! are in this module, so that components do not import the router.
 
 mod acl;

@@ -277,6 +277,7 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
 }
 
 /// Splits an address into host and port, removing IPv6 brackets.
+#[expect(clippy::result_large_err, reason = "runs once per dial, whose error it returns")]
 fn split_host_port(address: &str) -> Result<(&str, u16), ConnectError> {
     let invalid = |reason: String| {
         let finding = Finding::NoSuchHost { address: address.into(), reason: reason.clone() };

@@ -5,9 +5,9 @@ use std::{io::ErrorKind, time::Duration};
 use connector::tls_probe::{Reaction, probe};
 use futures_util::{FutureExt, StreamExt, stream};
 use model::peering::StoredPeering;
-use raft::rt;
+use raft::rt::{self, channel::Semaphore};
 use tokio_rustls::rustls::pki_types::ServerName;
-use troubleshoot::peerings::{DialOutcome, ImportedEndpoint, imported_endpoints};
+use troubleshoot::peerings::{DialOutcome, ImportedEndpoint, Overview, imported_endpoints};
 
 use crate::{links::PeerDial, replica::Replica};
 
@@ -21,14 +21,17 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Starts a TLS handshake with each healthy endpoint, and abandons it at the first response.
 pub(super) async fn dial_imports(
     replica: &Replica,
+    overview: &Overview,
+    permits: &Semaphore,
     row: &StoredPeering,
 ) -> Vec<(ImportedEndpoint, DialOutcome)> {
     let options = replica.options();
     let last_start = rt::now() + STEP_TIMEOUT;
     let mut dials = Vec::new();
-    for endpoint in imported_endpoints(&replica.store(), row, options.advertise) {
+    for endpoint in imported_endpoints(&replica.store(), overview, row, options.advertise) {
         let is_wanted = dials.len() < MAX_ENDPOINTS && endpoint.is_dialable();
         let dial = async move {
+            let _permit = permits.acquire().await;
             let outcome = if is_wanted && rt::now() < last_start {
                 connect(&options.links.peer_dial, &endpoint).await
             } else {

@@ -3,7 +3,14 @@
 //! A query cannot wait for a peer. It reads the last reply, which marks the inquiry as wanted, and
 //! the server repeats wanted inquiries in turn. Nothing is sent while no reader wants a reply.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metrics::CacheSize;
@@ -15,7 +22,7 @@ use troubleshoot::destination::{Facts, Inquiry, Unchecked};
 /// Method by which a follower has the leader send an inquiry.
 pub(crate) const INQUIRE_METHOD: &str = "peering.inquire";
 
-const MAX_ENTRIES: usize = 2_048;
+const MAX_ENTRIES: usize = 8_192;
 const MAX_BYTES: usize = 8 << 20;
 /// Minimum time between two inquiries to one peer. Traces need the rest of the peer's rate limit.
 const TICK: Duration = Duration::from_millis(250);
@@ -34,9 +41,17 @@ struct Entry {
     reply: Option<(Instant, Arc<[u8]>)>,
 }
 
+impl Entry {
+    fn reply_bytes(&self) -> usize {
+        self.reply.as_ref().map_or(0, |(_, reply)| reply.len())
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct ReplyCache {
     entries: Mutex<BTreeMap<Key, Entry>>,
+    /// Total size of the replies. It changes only while `entries` is locked.
+    bytes: AtomicUsize,
     added: Notify,
 }
 
@@ -71,23 +86,22 @@ impl ReplyCache {
     /// Returns `true` if the reply differs from the previous one.
     pub(super) fn record(&self, key: &Key, result: Result<Facts, Unchecked>) -> bool {
         let mut entries = self.entries.lock();
-        let others = entries.iter().filter(|(other, _)| *other != key);
-        let bytes: usize = others.flat_map(|(_, it)| &it.reply).map(|(_, it)| it.len()).sum();
         let Some(entry) = entries.get_mut(key) else { return false };
         entry.asked_at = Some(rt::now());
         if result == Err(Unchecked::RateLimited) {
             return false;
         }
+        let bytes = self.bytes.load(Relaxed).saturating_sub(entry.reply_bytes());
         let reply = result.ok().filter(|_| bytes < MAX_BYTES).map(|it| Arc::from(it.to_reply()));
         let previous = std::mem::replace(&mut entry.reply, reply.clone().map(|it| (rt::now(), it)));
+        self.bytes.store(bytes + entry.reply_bytes(), Relaxed);
         previous.map(|(_, it)| it) != reply
     }
 
     pub(super) fn size(&self) -> CacheSize {
         let entries = self.entries.lock();
         let bytes = entries.iter().map(|((_, inquiry), entry)| {
-            let reply = entry.reply.as_ref().map_or(0, |(_, reply)| reply.len());
-            size_of::<(Key, Entry)>() + inquiry.len() + reply
+            size_of::<(Key, Entry)>() + inquiry.len() + entry.reply_bytes()
         });
         CacheSize { entries: entries.len(), bytes: bytes.sum() }
     }
@@ -97,6 +111,7 @@ impl ReplyCache {
         let now = rt::now();
         let mut entries = self.entries.lock();
         entries.retain(|_, entry| now < entry.read_at + WANTED_FOR);
+        self.bytes.store(entries.values().map(Entry::reply_bytes).sum(), Relaxed);
         let is_due = |entry: &Entry| entry.asked_at.is_none_or(|at| now >= at + REFRESH_INTERVAL);
         let mut due: Vec<_> = entries.iter_mut().filter(|(_, entry)| is_due(entry)).collect();
         due.sort_by_key(|(key, entry)| (key.0.clone(), entry.asked_at));

@@ -10,9 +10,9 @@ use metrics::{CacheSize, Metrics};
 use model::{
     CheckServiceNode, Timestamp,
     mesh::{
-        history::{LENGTH, PairHistory, Sample},
+        history::{PairHistory, Sample},
         proxy_status::ReportedStatus,
-        traffic::{Counts, FlowEnd, Traffic},
+        traffic::{FlowEnd, Traffic, WINDOW},
     },
     peering::StoredPeering,
 };
@@ -29,8 +29,6 @@ use super::ProxyStatuses;
 /// Time between two samples. With the delay of a report it is less than the time for which a call
 /// is recent, so that no call is missed.
 pub(super) const INTERVAL: Duration = Duration::from_secs(20);
-/// Time for which a sample of only failed calls keeps the pair's earlier success from expiring.
-const RENEWAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct History {
@@ -99,68 +97,25 @@ pub(super) fn sample(statuses: &ProxyStatuses) {
         let datacenter = &statuses.replica.options().datacenter;
         let all = PairFlows::read(&reader, &reports, &partition.name, datacenter);
         let verdicts = all.pairs().map(|pair| all.verdict(&reader, &reports, pair));
-        let pairs = verdicts.filter_map(|verdict| observation(verdict, history)).collect();
+        let pairs = verdicts.filter_map(observation).collect();
         surveys.insert(partition.name.clone(), Survey { pairs, unreported: all.unreported });
     }
     history.pairs.lock().record(&surveys, history.now());
 }
 
 /// Returns `None` for a pair without a known source, or without current figures.
-fn observation(verdict: Verdict<'_>, history: &History) -> Option<Observation> {
+fn observation(verdict: Verdict<'_>) -> Option<Observation> {
     let Verdict { pair, assessment: found, .. } = verdict;
-    let age = found.last_call_age.filter(|_| found.stale_node.is_none())?;
+    let age = found.last_call_age.filter(|age| *age < WINDOW && found.stale_node.is_none())?;
     let failed = found.recent.failed();
     let source = pair.0?;
-    let known = pair.1.as_ref().and_then(|to| history.last_success_age(&source, to));
+    let has_success = failed.saturating_add(found.recent.client_errors) < found.recent.calls;
     let p95 = found.latency.map(|latency| latency.p95);
     Some(Observation {
         source,
         destination: pair.1,
         is_http: found.is_http,
         sample: Sample::new(found.rate, found.recent.calls, failed, p95),
-        success_age: success_age(&found.recent, age, known),
+        success_age: has_success.then_some(age),
     })
-}
-
-/// Returns the age to record for the last success, given the `known` one.
-///
-/// A denial is a fault only after a success, so that must not expire while all calls keep failing.
-/// Failures of any reason count, because a sample lacks the reasons that only a peer knows.
-fn success_age(recent: &Counts, call_age: Duration, known: Option<Duration>) -> Option<Duration> {
-    let failed = recent.failed();
-    if failed.saturating_add(recent.client_errors) < recent.calls {
-        return Some(call_age);
-    }
-    let is_failing = failed > 0 && failed >= recent.calls;
-    known.filter(|_| is_failing).map(|age| age.min(LENGTH.saturating_sub(RENEWAL)))
-}
-
-#[test]
-fn success_outlasts_denials_until_they_pause() {
-    let end = |name: &str| FlowEnd::new(&"".into(), "default", "default", name);
-    let age = |all: &Histories, now| all.last_success_age(&end("web"), &end("api"), now);
-    let record = |all: &mut Histories, denied: u64, now: Duration| {
-        let failures = [(model::mesh::traffic::Reason::Denied, denied)].into();
-        let recent = Counts { calls: 9, failures, client_errors: 0 };
-        let seen = Observation {
-            source: end("web"),
-            destination: Some(end("api")),
-            is_http: true,
-            sample: Sample::default(),
-            success_age: success_age(&recent, Duration::ZERO, age(all, now)),
-        };
-        let survey = Survey { pairs: vec![seen], unreported: Vec::new() };
-        all.record(&[("default".into(), survey)].into(), now);
-    };
-    let mut all = Histories::default();
-    let mut now = Duration::ZERO;
-    record(&mut all, 0, now);
-    while now < LENGTH * 3 {
-        now += INTERVAL;
-        record(&mut all, 9, now);
-    }
-    assert!(age(&all, now + INTERVAL).is_some());
-    now += RENEWAL;
-    record(&mut all, 9, now);
-    assert_eq!(age(&all, now), None);
 }

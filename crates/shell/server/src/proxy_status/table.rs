@@ -79,7 +79,11 @@ fn flow_bytes(flow: &Flow) -> usize {
     let texts = flow.key.names().chain(error).chain(dials);
     let texts: usize = texts.map(|it| TEXT_BYTES + it.len()).sum();
     let nodes = flow.recent.failures.len().div_ceil(5) + flow.latest.failures.len().div_ceil(5);
-    size_of::<Flow>() + size_of_val(&*flow.failed_dials) + texts + nodes * FAILURES_BYTES
+    let history = flow
+        .history
+        .as_deref()
+        .map_or(0, |it| size_of_val(it) + it.counts.failures.len().div_ceil(5) * FAILURES_BYTES);
+    size_of::<Flow>() + history + size_of_val(&*flow.failed_dials) + texts + nodes * FAILURES_BYTES
 }
 
 impl Row {

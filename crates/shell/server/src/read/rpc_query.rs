@@ -207,6 +207,8 @@ rpc_queries! {
     PeerState since 3: query::PeerState,
     ImportSources since 3: query::ImportSources,
     ImportQuotaGet since 4 else "does not support import quotas": query::ImportQuotaGet,
+    ChangeList since 6 else "does not record changes": query::ChangeList,
+    PathChanges since 6 else "does not record changes": troubleshoot::changes::PathChanges,
     JoinTokenList since 4 else "does not support join tokens": query::JoinTokenList,
     ExcludedHosts since 5 else "does not list hosts": query::ExcludedHosts,
     HostList since 5 else "does not list hosts": query::HostList,

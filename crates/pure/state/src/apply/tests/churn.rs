@@ -171,8 +171,10 @@ fn churn(store: &mut Store, epoch: u64, rounds: usize, alive: usize) {
 
 fn row_counts(store: &Store) -> Vec<(TableId, usize)> {
     let counts = STORED_TABLES.iter().copied().zip(store.each_table().map(|it| it.row_count()));
-    // The history of peerings must outlast them, and is bounded by its size instead.
-    counts.filter(|(table, _)| *table != TableId::PeeringHistory).collect()
+    // These histories must outlast their objects, and are bounded by their size instead.
+    counts
+        .filter(|(table, _)| !matches!(table, TableId::PeeringHistory | TableId::Changes))
+        .collect()
 }
 
 fn history(store: &Store, name: &str) -> crate::HistorySize {

@@ -192,8 +192,8 @@ fn backfills_indexes_missing_from_snapshot() {
         store.query_tracked(&query).1
     };
     let mut old = store.clone();
-    old.checks_by_status = Table::new(crate::TableId::ChecksByStatus);
-    old.service_names = Table::new(crate::TableId::ServiceNames);
+    old.checks_by_status = Table::new(TableId::ChecksByStatus);
+    old.service_names = Table::new(TableId::ServiceNames);
     let read = Store::read_snapshot(&old.write_snapshot().unwrap()).unwrap();
     assert_eq!(count_checks_in_state(&read, "critical"), 0);
     assert_eq!(count_checks_in_state(&read, "passing"), count_checks_in_state(&store, "passing"));

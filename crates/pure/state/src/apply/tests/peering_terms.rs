@@ -24,7 +24,8 @@ fn put(terms: PeeringTerms) -> Command {
 
 fn apply_at(store: &mut Store, wall_clock: u64, command: Command) -> Reply {
     let index = next_index(store);
-    store.apply_with_wall_clock(index, &envelope(index, command), Some(wall_clock)).reply
+    let annotations = Annotations { wall_clock: Some(wall_clock), ..Annotations::default() };
+    store.apply_annotated(index, &envelope(index, command), &annotations).reply
 }
 
 #[test]

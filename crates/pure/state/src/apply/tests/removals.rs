@@ -21,7 +21,7 @@ use crate::{
 
 const HOUR: u64 = 3_600_000;
 
-fn ca(leaf_ttl: &str, root: &str) -> CaState {
+pub(super) fn ca(leaf_ttl: &str, root: &str) -> CaState {
     let root = json!({
         "ID": root, "Name": "", "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
         "NotBefore": "2020-01-01T00:00:00Z", "NotAfter": "2040-01-01T00:00:00Z", "RootCert": root,
@@ -32,19 +32,19 @@ fn ca(leaf_ttl: &str, root: &str) -> CaState {
     serde_json::from_value(ca).unwrap()
 }
 
-fn set_ca(store: &mut Store, ca: CaState) {
+pub(super) fn set_ca(store: &mut Store, ca: CaState) {
     let index = store.ca_index();
     assert_eq!(apply(store, Command::CaReplace { ca, index }).reply, Reply::Bool(true));
 }
 
-fn cluster(version: u32) -> Store {
+pub(super) fn cluster(version: u32) -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version });
     apply(&mut store, Command::CaInitialise(ca("72h", "first")));
     store
 }
 
-fn set_agent_ca(store: &mut Store, generation: u64) {
+pub(super) fn set_agent_ca(store: &mut Store, generation: u64) {
     let previous = (generation > 1).then(String::new);
     let ca = Box::new(AgentCa { generation, previous, ..AgentCa::default() });
     assert_eq!(apply(store, Command::AgentCa(AgentCaChange::Replace(ca))).reply, Reply::Bool(true));
@@ -72,7 +72,7 @@ fn deregister(store: &mut Store, name: &str) {
 }
 
 /// Joins a host that runs `web`. Its tokens have the secrets `NUMBER-0` to `NUMBER-2`.
-fn join_host(store: &mut Store, name: &str, number: usize) {
+pub(super) fn join_host(store: &mut Store, name: &str, number: usize) {
     let identity = NodeIdentity { node_name: name.into(), datacenter: "dc1".into() };
     let purposes = TokenPurpose::all(&Workloads { services: vec!["web".into()], gateway: false });
     let tokens = purposes.into_iter().enumerate().map(|(index, purpose)| {
@@ -94,7 +94,7 @@ fn marks(store: &Store, number: usize) -> Vec<Option<HostId>> {
     (0..3).filter_map(token).map(|token| token.host).collect()
 }
 
-fn remove(store: &mut Store, name: &str, kind: RemovalKind) -> Reply {
+pub(super) fn remove(store: &mut Store, name: &str, kind: RemovalKind) -> Reply {
     let order = RemovalOrder {
         partition: "default".into(),
         node: name.into(),
@@ -119,7 +119,8 @@ fn expire_by_clock(store: &mut Store, wall_clock: u64, log_time: u64) {
     let was_due = removals::has_expired(store, Timestamp::from_millis(wall_clock), log_time);
     let index = next_index(store);
     let envelope = envelope(index, Command::Removal(RemovalChange::Expire));
-    let applied = store.apply_with_wall_clock(index, &envelope, Some(wall_clock));
+    let annotations = Annotations { wall_clock: Some(wall_clock), ..Annotations::default() };
+    let applied = store.apply_annotated(index, &envelope, &annotations);
     assert_eq!(was_due, !applied.touched.is_empty());
 }
 

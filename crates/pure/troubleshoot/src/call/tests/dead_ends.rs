@@ -12,7 +12,8 @@ fn remedy(entries: &[Value], dead: &str, filter: &str) -> Option<Value> {
     let http = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
     [&http].into_iter().chain(entries).for_each(|entry| cluster.write(entry));
     let dead_end = DeadEnd { destination: &target("", "api"), target: &target("", dead), filter };
-    let command = dead_end.with_command(Finding::default(), &cluster.entries()).commands.pop()?;
+    let finding = dead_end.with_command(Finding::default(), &cluster.entries());
+    let command = finding.remedy.commands().last()?;
     assert!(command.contains(" -cas ") && !command.contains("index=0"), "{command}");
     let entry = serde_json::from_str(command.split('\'').nth(1).unwrap()).unwrap();
     cluster.write(&entry);

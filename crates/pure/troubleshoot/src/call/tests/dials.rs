@@ -41,8 +41,8 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
     ] {
         let finding = findings(&dials(&api, "10.0.0.2", &[Outcome::Verified, outcome])).remove(0);
         assert_eq!((finding.code.as_str(), finding.status), (code, Status::Broken));
-        assert_eq!(finding.actor, "east");
-        let text = format!("{} {}", finding.summary, finding.details.concat());
+        assert_eq!(finding.remedy.peer, "east");
+        let text = format!("{} {}", finding.summary, finding.details().concat());
         assert!(text.contains("node-1") && text.contains("1 of the 2 endpoints"), "{text}");
     }
 }
@@ -50,7 +50,7 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
 #[test]
 fn proxy_that_reacts_to_small_packets_is_not_frozen() {
     let advice =
-        findings(&dials(&target("", "api"), "10.0.0.2", &[Outcome::Stalled]))[0].details.concat();
+        findings(&dials(&target("", "api"), "10.0.0.2", &[Outcome::Stalled]))[0].details().concat();
     assert!(advice.contains("MTU") && !advice.contains("frozen"), "{advice}");
 }
 
@@ -104,7 +104,7 @@ fn local_gateway_is_this_clusters_to_fix() {
     let through =
         |outcome| Dials { is_local_gateway: true, ..dials(&api, "127.0.0.1", &[outcome]) };
     let finding = findings(&through(Outcome::TimedOut)).remove(0);
-    assert_eq!((finding.code.as_str(), &*finding.actor), ("reach.timeout", ""));
+    assert_eq!((finding.code.as_str(), &*finding.remedy.peer), ("reach.timeout", ""));
     assert!(through(Outcome::NoHandshake).stuck_gateway().is_some());
     assert!(through(Outcome::TimedOut).stuck_gateway().is_none());
 

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::cluster::codes;
 use crate::{
+    call::settings::Settings,
     call::{evidence::Evidence, listener, request::RequestPath},
-    pairs::Settings,
     report::{Code, Finding, Status},
     traffic::tests::{aged, flow, healthy},
 };
@@ -26,8 +26,8 @@ fn conclude(flow: Flow, earlier: Finding) -> Vec<Finding> {
 fn unforeseen_failure_is_broken_and_replaces_guesses() {
     let found = conclude(flow(100, Reason::Other, 503), Finding::new(Code::GatewayNotRelayed, ""));
     assert_eq!((codes(&found), Status::of(&found)), (vec!["traffic.failing"], Status::Broken));
-    assert_eq!(found[0].details[0], "Seen by web-1.");
-    assert_eq!(found[0].details[2], "Last error: status 503, 10.0.0.2:21000, its own words");
+    assert_eq!(found[0].evidence[0], "Seen by web-1.");
+    assert_eq!(found[0].details()[2], "Last error: status 503, 10.0.0.2:21000, its own words");
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn symptom_gives_way_only_to_a_cause_that_can_produce_it() {
     let hops = |last: Finding| vec![Finding::new(Code::Export, ""), last];
     let explained = explain(symptom(), false, hops(Finding::new(Code::SidecarDown, "")));
     assert_eq!(codes(&explained), ["sidecar.down"]);
-    assert_eq!(explained[0].details, ["Effect on the caller: no healthy instance."]);
+    assert_eq!(explained[0].evidence, ["As a result, no healthy instance."]);
 
     let denied = || hops(Finding::new(Code::IntentionDenied, ""));
     assert_eq!(codes(&explain(symptom(), false, denied())), ["endpoints.unhealthy"]);
@@ -77,15 +77,17 @@ fn dns_token_is_broken_only_if_the_call_needs_dns() {
         |access, is_required| dns::token(&target("", "api"), "n", "team", access, is_required);
     let denied = evaluate(DnsAccess::Unset, true);
     assert!(denied.is_broken() && denied.summary.contains("NXDOMAIN"), "{denied:?}");
-    assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -)"));
+    assert!(denied.remedy.commands()[0].ends_with("| consul acl set-agent-token dns -)"));
     // Without this condition, a failure to create the token would clear the agent's.
     assert!(
-        denied.commands[0].contains("builtin/dns -partition=team) && printf"),
+        denied.remedy.commands()[0].contains("builtin/dns -partition=team) && printf"),
         "{:?}",
-        denied.commands
+        denied.remedy.commands()
     );
     let restricted = evaluate(DnsAccess::Denied, true);
-    assert!(restricted.is_broken() && restricted.commands.is_empty(), "{restricted:?}");
+    let disproves = |code| dns::is_disproved(&restricted, &Finding::new(code, ""));
+    assert!(disproves(Code::Dns) && !disproves(Code::DnsEmpty));
+    assert!(restricted.is_broken() && restricted.remedy.commands().is_empty(), "{restricted:?}");
     assert_eq!(evaluate(DnsAccess::UnknownToken, false).status, Status::Warning);
     assert_eq!(evaluate(DnsAccess::Allowed, true).status, Status::Ok);
 }
@@ -97,7 +99,7 @@ fn dns_call_reports_the_failing_check_and_dials_nothing() {
     let (api, instances) = (target("", "api"), cluster.instances("api", false));
     let verdict = dns::instances(&api, &instances, &nearby(&["api"], &[]));
     let detail = r#"api on node node-1: check "alive" is critical: kernel upgrade"#;
-    assert_eq!(verdict.finding().details, [detail]);
+    assert_eq!(verdict.finding().evidence, [detail]);
     assert!(dns::addresses(&instances).is_empty());
     assert_eq!(dns::instances(&api, &[], &Nearby::default()).finding().status, Status::Unknown);
 }
@@ -107,8 +109,8 @@ fn stale_health_of_several_hops_is_one_finding() {
     let stale = |summary| Finding::new(Code::HealthStale, summary);
     let mut trail = Trail::default();
     trail.extend(["gateways", "v1", "v2", "gateways", "v2"].map(stale)).unwrap();
-    let in_peer = stale("v1").actor("west");
+    let in_peer = stale("v1").in_peer("west");
     trail.push(in_peer.clone()).unwrap();
-    let merged = stale("gateways").detail("Also, v1.").detail("Also, v2.");
+    let merged = stale("gateways").evidence("Also, v1.").evidence("Also, v2.");
     assert_eq!(trail.findings(), [merged, in_peer]);
 }

@@ -59,7 +59,7 @@ fn names_omitted_peer_whichever_way_the_destination_is_written() {
         r#"{"Kind":"service-resolver","Name":"api","Redirect":{"Service":"api","Peer":"east"}}"#;
     let write = "consul config write -partition=default -namespace=default";
     let command = format!("printf %s '{entry}' | {write} -cas -modify-index=0 -");
-    assert_eq!(by_peer.commands, [command]);
+    assert_eq!(by_peer.remedy.commands(), [command]);
 }
 
 #[test]
@@ -67,7 +67,10 @@ fn offers_no_redirect_that_could_divert_a_local_service() {
     let hidden = Nearby { is_complete: false, ..nearby(&[], &["east"]) };
     for nearby in [nearby(&["API"], &["east"]), nearby(&["api-sidecar-proxy"], &["east"]), hidden] {
         let finding = missing(&calling_api(), target("east", "api"), &nearby);
-        assert_eq!((finding.code.as_str(), finding.commands.len()), ("upstream.peer-omitted", 0));
+        assert_eq!(
+            (finding.code.as_str(), finding.remedy.commands().len()),
+            ("upstream.peer-omitted", 0)
+        );
     }
 }
 
@@ -75,7 +78,7 @@ fn offers_no_redirect_that_could_divert_a_local_service() {
 fn does_not_choose_among_several_exporters() {
     let verdict = unusable(&calling_api(), &among(nearby(&[], &["east", "north"])));
     assert_eq!(verdict.finding().summary, "api is imported from east, north: set destination_peer");
-    assert!(verdict.finding().commands.is_empty());
+    assert!(verdict.finding().remedy.commands().is_empty());
 }
 
 #[test]
@@ -105,7 +108,7 @@ fn tells_apart_the_reasons_for_a_missing_upstream() {
     for (destination, code, detail) in cases {
         let finding = missing(&cluster, destination, &names);
         assert_eq!((finding.code.as_str(), finding.status), (code, Status::Broken));
-        assert!(finding.details.concat().contains(detail), "{finding:?}");
+        assert!(finding.details().concat().contains(detail), "{finding:?}");
     }
 }
 
@@ -116,7 +119,7 @@ fn destination_typed_without_its_peer_is_no_alarm() {
     let finding = missing(&cluster, target("", "api"), &nearby(&["web"], &["east"]));
     assert_eq!(finding.status, Status::Unknown);
     assert_eq!(
-        finding.commands,
+        finding.remedy.commands(),
         ["consul troubleshoot call default/default/web peer:east/default/api"]
     );
 }
@@ -133,7 +136,7 @@ fn follows_each_split_and_names_its_share() {
     let api = target("", "api");
     let branches = found(&cluster, std::slice::from_ref(&api)).branches;
     let routing = route::describe(&api, &branches).unwrap();
-    assert_eq!(routing.details, ["87.5% of requests to api", "12.5% of requests to canary"]);
+    assert_eq!(routing.evidence, ["87.5% of requests to api", "12.5% of requests to canary"]);
     let context = ["The discovery chain of api sends 12.5% of requests to canary."];
     assert_eq!(branches[1].context(&api), context);
 }
@@ -213,7 +216,7 @@ fn names_the_warning_that_empties_a_subset_with_only_passing() {
     }));
     let instances = cluster.instances("api", true);
     let verdict = unusable(&cluster, &Circumstances { instances, ..Circumstances::default() });
-    let details = verdict.finding().details.concat();
+    let details = verdict.finding().details().concat();
     assert!(
         details.contains("OnlyPassing") && details.contains("\"alive\" is warning"),
         "{details}"

@@ -134,13 +134,14 @@ fn network_of_another_machine_is_unknown() {
     let finding = ELSEWHERE.untested(&request, [&*node], &[]).unwrap();
     assert_eq!(finding.status, Status::Unknown);
     let command = "consul troubleshoot call -node=node-1 default/shop/web peer:east/default/api";
-    assert_eq!(finding.commands, [command]);
+    assert_eq!(finding.remedy.commands(), [command]);
+    assert_eq!(finding.remedy.host, "node-1");
 
     let synthetic =
         json!({"Node": "k-virtual", "Address": "127.0.0.1", "Meta": {"synthetic-node": "true"}});
     let synthetic: model::Node = serde_json::from_value(synthetic).unwrap();
     let finding = ELSEWHERE.untested(&request, [&*node, &synthetic], &[&node]).unwrap();
-    assert_eq!((finding.status, finding.commands.len()), (Status::Unknown, 0));
+    assert_eq!((finding.status, finding.remedy.commands().len()), (Status::Unknown, 0));
 }
 
 #[test]
@@ -155,5 +156,5 @@ fn names_the_missing_grpc_port_of_a_sidecar_that_never_connected() {
         lacks_grpc: true,
     };
     let found = facts.evaluate(vec![Finding::new(Code::ProxyNeverConnected, "")]);
-    assert!(found[0].details[0].contains("ports.grpc"), "{found:?}");
+    assert!(found[0].remedy.text.contains("ports.grpc"), "{found:?}");
 }

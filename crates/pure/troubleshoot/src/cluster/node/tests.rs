@@ -13,7 +13,7 @@ fn evaluate(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<Find
     let findings = findings(&NodeFacts { configuration: Some(configuration), ..facts });
     for finding in findings.iter().filter(|finding| finding.status != Status::Unknown) {
         assert!(GAUGE_CODES.contains(&finding.code), "no gauge: {finding:?}");
-        assert!(!finding.details.is_empty(), "no remedy: {finding:?}");
+        assert!(finding.advice().is_some(), "no remedy: {finding:?}");
     }
     findings
 }
@@ -79,14 +79,14 @@ fn server_that_cannot_write_is_broken() {
     let findings = evaluate(|facts, _| facts.write_failure = Some("No space left".into()));
     assert_eq!(findings[0].summary, "server s1 cannot write: No space left");
     assert!(findings[0].is_broken());
-    assert!(findings[0].details[1].starts_with("Free space"));
+    assert!(findings[0].remedy.text.starts_with("Free space"));
 }
 
 #[test]
 fn remedy_for_a_data_directory_follows_from_the_error() {
     for (error, remedy) in [("Read-only file system", "Mount"), ("Permission denied", "Let")] {
         let findings = evaluate(|facts, _| facts.write_denial = Some(error.into()));
-        assert!(findings[0].is_broken() && findings[0].details[1].starts_with(remedy));
+        assert!(findings[0].is_broken() && findings[0].remedy.text.starts_with(remedy));
     }
 }
 
@@ -142,7 +142,7 @@ fn only_unusable_tokens_with_standard_permissions_have_a_command() {
             facts.partition = "finance".into();
             it.tokens = vec![(kind, state)];
         });
-        findings.remove(0).commands.concat()
+        findings.remove(0).remedy.commands().concat()
     };
     let command = commands("agent", TokenState::Rejected);
     assert!(command.contains(" -node-identity='a b:dc1' -partition=finance) && "), "{command}");

@@ -5,7 +5,7 @@ use model::{agent_ca::READMISSION_STEPS, autopilot::RESET_STEPS};
 use super::*;
 
 fn details(facts: &ClusterFacts) -> String {
-    diagnose(facts).findings.iter().map(|finding| finding.details.join(" ")).collect()
+    diagnose(facts).findings.iter().map(|finding| finding.details().join(" ")).collect()
 }
 
 fn wipe(facts: &mut ClusterFacts, index: usize, outcome: Option<Outcome>) {
@@ -34,6 +34,8 @@ fn wiped_servers_are_no_voters_however_they_respond() {
         assert_eq!(summary, "no leader: 1 of 3 voters work, and 2 are needed");
         let text = details(&facts);
         assert!(text.contains("logs of s1, s2") && text.contains("raft recover"), "{text}");
+        let remedy = diagnose(&facts).findings.remove(0).remedy.text;
+        assert!(remedy.contains("put them back") && remedy.contains("are lost"), "{remedy}");
         assert!(!text.contains("8300"), "{text}");
     }
 }

@@ -18,7 +18,7 @@ fn peer_learns_that_a_jwt_is_needed_but_not_the_provider() {
         "JWT": {"Providers": [{"Name": "okta"}]},
         "Sources": [{"Name": "web", "Peer": "west", "Action": "allow"}]}));
     assert_eq!(problems(&east.peer_view()), "UNKNOWN intention.jwt");
-    assert!(last(&east.own_view("west")).details.concat().contains("okta"));
+    assert!(last(&east.own_view("west")).details().concat().contains("okta"));
     // An earlier release reads these two fields, and reports an L7 intention.
     let reply = east.reply();
     assert!(reply.contains(r#""RequiresJwt":false"#) && reply.contains("PerRequest"), "{reply}");

@@ -55,7 +55,7 @@ fn own_denial_for_all_destinations_is_not_attributed_to_the_group() {
     let findings = east.own_view("west");
     let denial = last(&findings);
     assert!(denial.is_broken() && !denial.summary.contains(GROUP), "{denial:?}");
-    assert!(denial.details.concat().contains("denial for the destination *"), "{denial:?}");
+    assert!(denial.details().concat().contains("denial for the destination *"), "{denial:?}");
 }
 
 #[test]

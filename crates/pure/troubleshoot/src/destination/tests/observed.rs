@@ -100,11 +100,12 @@ fn names_the_setting_in_effect_and_its_entry() {
         (Reason::IdleTimeout, "Config.local_idle_timeout_ms = 7", "proxy-defaults"),
         (Reason::Protocol, "Protocol = \"grpc\"", "service-defaults"),
         (Reason::ConnectionLimit, "MaxInboundConnections = 2", "service-defaults"),
+        (Reason::UpstreamLimit, "MaxInboundConnections = 2", "service-defaults"),
     ] {
         let finding = east.explanation_for_peer(reason);
         assert!(finding.summary.contains(text) && finding.summary.contains(kind), "{finding:?}");
-        assert!(finding.commands[0].contains(kind), "{finding:?}");
-        assert_eq!(finding.actor, "east");
+        assert!(finding.remedy.commands()[0].contains(kind), "{finding:?}");
+        assert_eq!(finding.remedy.peer, "east");
     }
 }
 
@@ -234,7 +235,7 @@ fn names_a_terminating_gateways_misspelled_link_and_missing_permission() {
     let entry =
         |it| json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": it}]});
     east.write(&entry("apii"));
-    assert!(last(&east.own_view("")).details[0].contains("out links apii, not api"));
+    assert!(last(&east.own_view("")).evidence[0].contains("out links apii, not api"));
     east.write(&entry("api"));
     for name in ["api", "db"] {
         let warning =
@@ -251,7 +252,7 @@ fn notes_a_failing_check_of_another_port() {
         let mut alive = check("alive", "api-1", "critical");
         alive["Output"] = json!(format!("dial tcp [::1]:{port}: connect: connection refused"));
         east.application(&[alive]);
-        assert_eq!(last(&east.own_view("")).details[0].contains("has port 8080"), port != 8080);
+        assert_eq!(last(&east.own_view("")).evidence[0].contains("has port 8080"), port != 8080);
     }
 }
 
@@ -266,6 +267,12 @@ fn stopped_proxy_is_not_idle() {
 }
 
 #[test]
+fn denial_is_not_blamed_on_an_intention_that_allows() {
+    let finding = East::healthy().explanation_for_peer(Reason::Denied);
+    assert!(finding.summary.contains("although the intentions allow them"), "{finding:?}");
+}
+
+#[test]
 fn pair_has_the_cause_that_a_trace_finds() {
     let mut east = East::healthy();
     east.write(&json!({"Kind": "service-defaults", "Name": "api", "LocalRequestTimeoutMs": 5}));
@@ -276,11 +283,14 @@ fn pair_has_the_cause_that_a_trace_finds() {
     east.2 = vec![("envoy-7", flow(Inbound, "web", "api", Reason::Denied))];
     assert_eq!(east.only_finding(), None);
     east.2[0].1.recent.calls += 1;
-    let finding = east.only_finding().unwrap();
-    assert_eq!(
-        finding.commands,
-        ["consul intention create -replace default/default/web default/default/api"]
-    );
+    assert_eq!(east.only_finding().unwrap().status, Status::Warning);
+
+    east.2[0].1.recent.calls -= 1;
+    for (name, code) in [("*", "intention.denied"), ("other", "intention.missing")] {
+        east.intentions(&json!([{"Name": name, "Action": "deny"}]));
+        let finding = east.only_finding().unwrap();
+        assert_eq!((finding.code.as_str(), finding.status), (code, Status::Broken));
+    }
 }
 
 #[test]
@@ -316,6 +326,40 @@ fn calls_that_never_arrive_are_not_blamed_on_a_slow_destination() {
 }
 
 #[test]
+fn mesh_gateway_does_not_get_the_remedies_of_a_sidecar() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    for (reason, start) in [
+        (Reason::ConnectTimeout, "Allow "),
+        (Reason::Canceled, "Allow TCP from the gateway to 10.9.7.7:80"),
+        (Reason::Reset, "Check that proxy"),
+        (Reason::RateLimited, "Raise the limit of the calling peer or its group"),
+        (Reason::NoHealthyEndpoint, "Check that the service, and each target"),
+    ] {
+        let calls = flow(Inbound, "west/web", "api", reason);
+        let seen = crate::traffic::assess([(crate::traffic::Hop::Gateway, &calls)]);
+        east.2 = vec![("gw", calls)];
+        let with_facts = east.facts("west").explain(&subject("west", ""), 0, reason).unwrap();
+        for finding in [with_facts, explain(&seen, &[], &Settings::default())] {
+            assert!(finding.remedy.text.starts_with(start), "{finding:?}");
+        }
+    }
+}
+
+#[test]
+fn refused_check_may_dial_the_wrong_address() {
+    let mut east = East::healthy();
+    for (output, is_refused) in [("connect: connection refused", true), ("status 500", false)] {
+        let mut alive = check("alive", "api-1", "critical");
+        alive["Output"] = json!(output);
+        east.application(&[alive]);
+        let findings = east.own_view("");
+        let is_named = findings.iter().any(|it| it.remedy.text.contains("another address"));
+        assert_eq!(is_named, is_refused, "{findings:?}");
+    }
+}
+
+#[test]
 fn importer_learns_of_a_rewrite() {
     let mut east = East::healthy();
     east.use_http();
@@ -329,8 +373,9 @@ fn importer_learns_of_a_rewrite() {
     let facts = Facts::from_reply(east.reply().as_bytes()).unwrap();
     let seen = crate::traffic::assess([(crate::traffic::Hop::Source, &calls)]);
     let finding = explain(&seen, &[(subject("", "east"), facts)], &Settings::default());
-    assert_eq!(finding.details[0], "The service-router of api in east rewrites paths.");
-    assert_eq!(finding.actor, "east");
+    assert_eq!(finding.evidence[0], "The service-router of api in east rewrites paths.");
+    assert!(finding.remedy.text.starts_with("Correct or remove the route"), "{finding:?}");
+    assert_eq!(finding.remedy.peer, "east");
 }
 
 #[test]
@@ -342,7 +387,7 @@ fn names_the_only_instance_that_fails() {
     working.latest.failures.clear();
     for (second, is_alone) in [(working, true), (failing.clone(), false)] {
         east.2 = vec![("envoy-7", failing.clone()), ("second", second)];
-        let details = east.only_finding().unwrap().details.concat();
+        let details = east.only_finding().unwrap().details().concat();
         assert_eq!(details.contains("Other instances succeed"), is_alone, "{details}");
     }
 }
@@ -425,8 +470,8 @@ fn error_that_identifies_the_cause_leads_with_its_remedy() {
         east.2 = vec![("envoy-7", failing)];
         let finding = east.facts("").explain(&subject("", ""), 0, reason).unwrap();
         assert!(finding.summary.contains(cause), "{finding:?}");
-        assert!(finding.details.len() == 2 && finding.details[1].contains(remedy), "{finding:?}");
-        assert!(finding.commands.is_empty(), "{finding:?}");
+        assert!(finding.evidence.len() == 1 && finding.remedy.text.contains(remedy), "{finding:?}");
+        assert!(finding.remedy.commands().is_empty(), "{finding:?}");
     }
 }
 
@@ -434,7 +479,7 @@ fn error_that_identifies_the_cause_leads_with_its_remedy() {
 fn protocol_error_without_details_names_the_limit_of_headers() {
     let finding = East::healthy().explanation_for_peer(Reason::Protocol);
     assert!(finding.summary.contains("oversized headers"), "{finding:?}");
-    assert!(finding.details.concat().contains("60 KiB"), "{finding:?}");
+    assert!(finding.details().concat().contains("60 KiB"), "{finding:?}");
 }
 
 #[test]
@@ -464,6 +509,24 @@ fn peer_is_told_that_an_unreachable_proxy_has_a_loopback_address() {
         let told = dials.evaluate(&[vec![DialResult::Refused]]).restricted();
         let finding = told.finding("api").unwrap();
         assert_eq!(finding.summary.contains("loopback"), is_named, "{finding:?}");
-        assert_eq!(finding.details.concat().contains("routable address"), is_named, "{finding:?}");
+        assert_eq!(
+            finding.details().concat().contains("routable address"),
+            is_named,
+            "{finding:?}"
+        );
     }
+}
+
+#[test]
+fn silent_tunnel_port_is_named_with_its_host() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    east.add_sidecar("w", "web", 21_001);
+    let mut calls = flow(Outbound, "web", "api", Reason::Canceled);
+    calls.last_error.as_mut().unwrap().endpoint = "10.9.0.1:8446".into();
+    east.2 = vec![("w", calls)];
+    let found = east.only_finding().unwrap();
+    assert!(found.summary.ends_with("the tunnel port of the mesh gateway on n1"), "{found:?}");
+    assert!(found.remedy.text.starts_with("Allow TCP port 8446 from n1"), "{found:?}");
+    assert_eq!(found.remedy.host, "n1");
 }

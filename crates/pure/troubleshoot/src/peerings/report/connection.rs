@@ -6,10 +6,13 @@ use model::{
     CheckServiceNode, Elapsed, Scope, ServiceKind, Timestamp, peering::Finding, tenancy::DEFAULT,
 };
 use state::{Reader, query::InstancesOfKind, tunnels::lacks_tunnel};
-use syntax::shell::quoted;
 
 use super::{Report, ReportContext, join_names, pluralize};
-use crate::health::is_critical;
+use crate::{
+    commands::{self, Command, PeeringVerb},
+    health::is_critical,
+    report::Code,
+};
 
 /// Warning for servers that should peer through mesh gateways, but have none.
 pub const NO_GATEWAY_WARNING: &str = "PeerThroughMeshGateways has no effect, because no mesh gateway is registered, so the servers peer directly; start one with `consul connect proxy -gateway=mesh -register`, or remove the setting from the mesh config entry";
@@ -50,27 +53,23 @@ pub(in crate::peerings) fn render_finding(
     context: &ReportContext<'_>,
 ) -> Report {
     let peer = context.peer;
-    let on_peer = format!("On {peer}:");
     match finding {
         Finding::ConnectionRefused { address } if is_peer_gateway(address, context) => {
             Report::new(format!("the mesh gateway of {peer} is not listening at {address}"))
                 .with_detail("The connection is refused, so the gateway is down or has moved.")
-                .with_step(&on_peer, "consul troubleshoot proxies", "gives the cause")
+                .with_step_in(peer, Command::Proxies, "gives the cause")
         }
-        Finding::ConnectionRefused { address } => render_connection_refused(address, &on_peer),
-        Finding::ConnectTimeout { address } => render_connection_timeout(address, &on_peer),
+        Finding::ConnectionRefused { address } => render_connection_refused(address, peer),
+        Finding::ConnectTimeout { address } => render_connection_timeout(address, peer),
         Finding::Unreachable { address, reason } => {
-            let (host, _) = split_host_port(address);
             Report::new(format!("{address} cannot be reached ({reason})"))
                 .with_detail("This machine has no route to that address, or a router or firewall rejects the connection.")
-                .with_step("From here:", format!("ip route get {}", quoted(host)), "shows the route")
         }
         Finding::NoSuchHost { address, reason } => {
             let (host, _) = split_host_port(address);
             Report::new(format!("cannot resolve {host} ({reason})"))
                 .with_detail(format!("The address {address} came from a peering token of {peer} or from an \
                      operator."))
-                .with_step("From here:", format!("getent hosts {}", quoted(host)), "checks name resolution")
         }
         Finding::ClockSkew { address, not_before, local_time } => {
             let skew = not_before.0.saturating_sub(local_time.0).max(0).cast_unsigned() / 1_000_000;
@@ -81,21 +80,20 @@ pub(in crate::peerings) fn render_finding(
                     format_minute(*local_time)
                 ))
                 .with_detail("One of the two clocks is wrong. Once it is corrected, the peering reconnects within minutes.")
-                .with_step("On both clusters:", "timedatectl", "")
+                .with_detail("`timedatectl` shows the clock of each server.")
         }
         Finding::CertificateExpired { address, not_after, local_time } => {
             Report::new(format!("the certificate of {address} has expired"))
                 .with_detail(format!("It expired on {}; the local time is {}.", format_minute(*not_after), format_minute(*local_time)))
                 .with_detail("Servers renew it well in advance, so one of the two clocks is wrong or the peer's CA cannot sign.")
-                .with_step("On both clusters:", "timedatectl", "")
-                .with_step(&on_peer, "consul doctor", "shows whether its CA can sign")
+                .with_detail("`timedatectl` shows the clock of each server.")
+                .with_step_in(peer, Command::Doctor, "shows whether its CA can sign")
         }
-        Finding::UntrustedCertificate { address, reason } => with_reestablish_steps(
+        Finding::UntrustedCertificate { address, reason } => {
             Report::new(format!("the server at {address} is not {peer}"))
-                .with_detail(format!("Its certificate was not issued by {peer} ({reason}):"))
-                .with_detail(format!("another cluster is listening there, or {peer} was rebuilt.")),
-            context,
-        ),
+                .with_detail(format!("Its certificate was not issued by {peer} ({reason})."))
+                .with_detail(Code::PeeringUntrusted.advice())
+        }
         Finding::PeerStarting { address } => {
             Report::new(format!("the server at {address} has just started"))
                 .with_detail("It has no certificate yet; try again shortly. If this lasts, its CA cannot sign.")
@@ -104,12 +102,11 @@ pub(in crate::peerings) fn render_finding(
             Report::new(format!("{address} is not a peering endpoint"))
                 .with_detail(format!("Error: {reason}."))
                 .with_detail("Something else is listening there. The peering port is ports.grpc_tls, 8503 by default.")
-                .with_step(&on_peer, "consul peering generate-token -name x", "the token contains the correct port")
         }
         Finding::UnknownToPeer { .. } => with_reestablish_steps(
             Report::new(format!("{peer} no longer recognizes this peering"))
-                .with_detail("It is reachable, but the peering was deleted there while this server was disconnected, or an older")
-                .with_detail("snapshot was restored. If it restores one that has the peering, the stream resumes without a new token.")
+                .with_detail("It is reachable, but the peering was deleted there while this server was disconnected, or an older snapshot was restored.")
+                .with_detail("If it restores one that has the peering, the stream resumes without a new token.")
                 .with_detail(describe_remaining_imports(context)),
             context,
         ),
@@ -123,24 +120,25 @@ pub(in crate::peerings) fn render_finding(
         ),
         Finding::StreamRejected { address, reason } => Report::new(format!("{peer} rejects the stream: {reason}"))
             .with_detail(format!("Its server is reachable at {address}."))
-            .with_step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis"),
+            .with_step_in(peer, context.remote_command(PeeringVerb::Doctor, ""), "shows the peer's diagnosis"),
         Finding::StreamLost { address, reason } => {
             Report::new(format!("the stream to {address} keeps failing: {reason}"))
                 .with_detail("Its server is reachable, but the stream cannot be opened or closes immediately.")
-                .with_step("Here:", "consul monitor -log-level=debug", "logs each connection attempt")
-                .with_step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis")
+                .with_step("Here:", Command::Monitor, "logs each connection attempt")
+                .with_step_in(peer, context.remote_command(PeeringVerb::Doctor, ""), "shows the peer's diagnosis")
         }
         Finding::DialerDisconnected => render_absent_dialer(context),
         Finding::StreamSilent => Report::new(format!("the stream is open, but {peer} is not responding"))
-            .with_detail("Its server is hung, or packets are being dropped. After two minutes without a message the stream")
-            .with_detail("is closed.")
-            .with_step(&on_peer, "consul members", "checks that the server is responding"),
+            .with_detail("Its server is hung, or packets are being dropped. After two minutes without a message the stream is closed.")
+            .with_step_in(peer, Command::Members, "checks that the server is responding"),
         Finding::TokenUnused => {
-            let establish =
-                format!("consul peering establish -name {} -peering-token @token", context.local_name);
+            // The other cluster has no name for this one yet, so any will do.
+            let (scope, name) = (commands::Scope::NONE, context.local_name);
+            let establish = Command::Peering { verb: PeeringVerb::Establish, scope, name };
             Report::new("the other cluster has not used its token yet".to_owned())
                 .with_step("On the other cluster:", establish, "")
-                .with_step("If the token is lost:", context.local_command("generate-token"), "")
+                .in_peer(peer)
+                .with_step("If the token is lost:", context.local_command(PeeringVerb::GenerateToken), "")
         }
         Finding::UnusableAdvertisedAddresses { reason } => {
             Report::default().with_detail(format!("Unless external addresses were given, {reason}."))
@@ -148,8 +146,7 @@ pub(in crate::peerings) fn render_finding(
         Finding::LocalGatewayFailed { address, reason } => render_gateway_failure(address, reason, context),
         Finding::ProxyFailed { address, proxy, reason } => {
             Report::new(format!("the proxy {proxy} opens no tunnel to {address} ({reason})"))
-                .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 401 or 407 means wrong or missing credentials,")
-                .with_detail("403 that the proxy forbids the address or port, and 500 or 502 to 504 that it cannot reach the peer.")
+                .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 401 or 407 means wrong or missing credentials, 403 that the proxy forbids the address or port, and 500 or 502 to 504 that it cannot reach the peer.")
                 .with_detail("A rejected password pauses dialing for minutes; `consul peering retry` tries it once more.")
                 .with_detail("To connect directly, set peering.use_https_proxy = false on the servers, or add the address to NO_PROXY, and restart them.")
         }
@@ -189,13 +186,13 @@ fn render_absent_dialer(context: &ReportContext<'_>) -> Report {
             "{peer} is not connected: the mesh gateway on {nodes} is down"
         ))
         .with_detail("The peer dials the servers through it. Repair it, and the peer reconnects.")
-        .with_step("Here:", "consul troubleshoot proxies", "gives the cause");
+        .with_step("Here:", Command::Proxies, "gives the cause");
     }
     Report::new(format!("{peer} is not connected"))
         .with_detail("The peer is the dialer, so the cause can only be diagnosed there.")
-        .with_step(
-            &format!("On {peer}:"),
-            context.remote_command("doctor"),
+        .with_step_in(
+            peer,
+            context.remote_command(PeeringVerb::Doctor, ""),
             "shows why it cannot connect",
         )
 }
@@ -206,20 +203,16 @@ fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'
     let report = Report::new(summary).with_detail(format!("Error: {reason}."));
     let gateways = Reader::new(context.store).mesh_gateways(DEFAULT);
     let gateway = gateways.iter().find(|it| has_address(it, address, false));
-    let here = || "Here:".to_owned();
     let (detail, place) = match gateway {
-        Some(gateway) if is_critical(gateway) => ("The gateway is down.".to_owned(), here()),
+        Some(gateway) if is_critical(gateway) => ("The gateway is down.".to_owned(), ""),
         Some(gateway) if gateway.checks.iter().any(|check| !check.service_id.is_empty()) => {
             let rest =
                 format!("the servers of {peer} are down, or a firewall or HTTP proxy blocks them");
-            (
-                format!("The gateway passes its checks. The gateway or {rest}."),
-                format!("On {peer}:"),
-            )
+            (format!("The gateway passes its checks. The gateway or {rest}."), peer)
         }
-        _ => (format!("The gateway is not running, or it cannot reach {peer}."), here()),
+        _ => (format!("The gateway is not running, or it cannot reach {peer}."), ""),
     };
-    report.with_detail(detail).with_step(&place, "consul doctor", "names a gateway that is down")
+    report.with_detail(detail).with_step_in(place, Command::Doctor, "names a gateway that is down")
 }
 
 /// Returns a notice about new addresses if no address leads to the peer, which then has no way to
@@ -242,45 +235,45 @@ pub(super) fn new_token_notice(
     };
     findings.iter().all(is_unreachable).then(|| {
         format!(
-            "If {} has other addresses now, generate a new token there and run `{} -peering-token @token` here.",
+            "If {} has other addresses now, generate a new token there and run `{}` here.",
             context.peer,
-            context.local_command("establish")
+            context.local_command(PeeringVerb::Establish)
         )
     })
 }
 
-fn render_connection_refused(address: &str, on_peer: &str) -> Report {
+fn render_connection_refused(address: &str, peer: &str) -> Report {
     let report = Report::new(format!("nothing is listening at {address} (connection refused)"))
         .with_detail("The host is reachable but the port is closed: the server or its mesh gateway is stopped, or listens on another address.")
-        .with_step(on_peer, "consul members", "checks that the server is running");
+        .with_step_in(peer, Command::Members, "checks that the server is running");
     match split_host_port(address).0.parse::<IpAddr>() {
         Ok(ip) if !ip.is_loopback() => {
             let setting = format!("addresses {{ grpc_tls = \"{ip}\" }}");
-            report.with_step("", setting, "must be in its configuration")
+            report.with_detail(format!("A server listens there with `{setting}`."))
         }
         _ => report,
     }
 }
 
-fn render_connection_timeout(address: &str, on_peer: &str) -> Report {
+fn render_connection_timeout(address: &str, peer: &str) -> Report {
     let (host, port) = split_host_port(address);
     Report::new(format!("no response from {address}"))
         .with_detail("The connection timed out: the host is down, or a firewall between the clusters drops the packets.")
-        .with_step(on_peer, "consul members", "checks that the server is running")
-        .with_step("From here:", format!("nc -vz -w 5 {} {}", quoted(host), quoted(port)), "tests TCP connectivity")
+        .with_step_in(peer, Command::Members, "checks that the server is running")
+        .with_step("From here:", Command::TestPort { host, port }, "tests TCP connectivity")
 }
 
-/// Appends the steps to delete or re-establish a peering that has ended.
+/// Appends the steps to re-establish or delete a peering that has ended.
 fn with_reestablish_steps(report: Report, context: &ReportContext<'_>) -> Report {
-    let ReportContext { peer, local_name, .. } = context;
-    let generate =
-        format!("{} -name {local_name} > token", context.remote_command("generate-token"));
+    let peer = context.peer;
+    let generate = context.remote_command(PeeringVerb::SaveToken, "NAME");
     report
-        .with_step("To remove it:", context.local_command("delete"), "")
+        .with_detail(context.unknown_name_notice())
         .with_step("To peer again:", generate, "")
-        .at(&format!("on {peer}"))
-        .with_step("", context.local_command("establish") + " -peering-token @token", "")
-        .at("here")
+        .at(peer)
+        .with_step("", context.local_command(PeeringVerb::Establish), "")
+        .at("")
+        .with_step("To remove it:", context.local_command(PeeringVerb::Delete), "")
 }
 
 fn describe_remaining_imports(context: &ReportContext<'_>) -> String {

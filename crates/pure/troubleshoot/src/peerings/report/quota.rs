@@ -7,8 +7,7 @@ use model::{
 };
 
 use super::{Report, ReportContext};
-
-const MIB: u64 = 1024 * 1024;
+use crate::commands::{Command, PeeringVerb, Scope};
 
 pub(in crate::peerings) fn render_finding(
     finding: &Finding,
@@ -51,9 +50,8 @@ pub(in crate::peerings) fn render_finding(
             if *at_peer {
                 return refer_to_peer(report, context);
             }
-            let doubled = size_argument(bytes_per_second.saturating_mul(2));
-            let set = context.local_command("quota set");
-            report.with_step("If this lasts:", format!("{set} -max-bytes-per-second {doubled}"), "")
+            let doubled = PeeringVerb::MaxBytesPerSecond(bytes_per_second.saturating_mul(2));
+            report.with_step("If this lasts:", context.local_command(doubled), "")
         }
         _ => Report::default(),
     }
@@ -73,12 +71,12 @@ fn with_limits(
             report = report.with_detail(format!("Exports to {peer} use {limit}."));
             continue;
         }
-        let (source, set) = if limit.is_total {
-            ("all peers", "consul peering quota set -total".to_owned())
+        let verb = raise(limit, missing);
+        let (source, command) = if limit.is_total {
+            ("all peers", Command::Peering { verb, scope: Scope::NONE, name: "" })
         } else {
-            (peer, context.local_command("quota set"))
+            (peer, context.local_command(verb))
         };
-        let command = format!("{set} {}", raising_flag(limit, missing));
         report = report.with_detail(format!("Imports from {source} use {limit}.")).with_step(
             "If the servers have the memory:",
             command,
@@ -92,22 +90,16 @@ fn with_limits(
 /// peer's name for this cluster and its total limits, which only the peer knows.
 fn refer_to_peer(report: Report, context: &ReportContext<'_>) -> Report {
     let purpose = "For the command that raises the limit:";
-    report
-        .with_step(purpose, context.remote_command("doctor"), "")
-        .at(&format!("on {}", context.peer))
+    report.with_step(purpose, context.remote_command(PeeringVerb::Doctor, ""), "").at(context.peer)
 }
 
-/// Returns the flag that raises `limit` to 1.5 times the needed amount, so that the usage also
+/// Returns the verb that raises `limit` to 1.5 times the needed amount, so that the usage also
 /// falls below the warning threshold of 80%.
-fn raising_flag(limit: &LimitUsage, missing: ImportUsage) -> String {
+fn raise(limit: &LimitUsage, missing: ImportUsage) -> PeeringVerb {
     let needed = limit.used.saturating_add(missing.of(limit.kind));
     let raised = needed.saturating_add(needed.div_ceil(2));
     match limit.kind {
-        LimitKind::Instances => format!("-max-instances {raised}"),
-        LimitKind::Bytes => format!("-max-bytes {}", size_argument(raised)),
+        LimitKind::Instances => PeeringVerb::MaxInstances(raised),
+        LimitKind::Bytes => PeeringVerb::MaxBytes(raised),
     }
-}
-
-fn size_argument(bytes: u64) -> String {
-    format!("{}MiB", bytes.div_ceil(MIB))
 }

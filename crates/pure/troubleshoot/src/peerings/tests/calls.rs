@@ -107,7 +107,7 @@ impl Fixture {
         self.apply(&json!({"ReplaceImported": {"id": "a", "epoch": epoch, "services": [service]}}));
     }
 
-    fn write(&mut self, entry: &Value) {
+    pub(super) fn write(&mut self, entry: &Value) {
         let mut entry = model::ConfigEntry::decode(entry).unwrap();
         entry.set_tenancy(&model::Tenancy::default());
         entry.normalize().unwrap();
@@ -128,7 +128,7 @@ impl Fixture {
     fn dial(&mut self, leader: u8, outcome: &DialOutcome) {
         let row = self.store.peering_by_id("a").unwrap();
         let address = Ipv4Addr::new(10, 9, 0, leader).into();
-        let endpoints = imported_endpoints(&self.store, &row, address);
+        let endpoints = imported_endpoints(&self.store, &self.overview(), &row, address);
         self.observed.dials = endpoints.into_iter().map(|it| (it, outcome.clone())).collect();
     }
 }
@@ -424,8 +424,34 @@ fn only_what_needs_action_is_a_finding_of_the_cluster() {
     fixture.export(&["weeb"]);
     let found = fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
     let found = finding(&found).unwrap();
-    assert_eq!((found.code, found.status), (Code::DestinationUnregistered, Status::Warning));
-    assert!(found.details.concat().contains(FIX_EXPORT_COMMANDS[0]));
+    assert_eq!((&found.code, found.status), (&Code::DestinationUnregistered, Status::Warning));
+    assert_eq!(found.remedy.commands(), [FIX_EXPORT_COMMANDS[0]]);
+    assert!(found.remedy.text.contains("then delete the name"), "{found:?}");
+}
+
+#[test]
+fn call_that_fails_without_a_stream_has_the_code_of_the_trace() {
+    let mut fixture = Fixture::new();
+    let upstream =
+        json!({"DestinationName": "web", "DestinationPeer": "cluster-a", "LocalBindPort": 81});
+    let mut caller = sidecar("caller", "");
+    caller["Proxy"] = json!({"DestinationServiceName": "shop", "Upstreams": [upstream]});
+    fixture.register_on(&node(), &caller, &[]);
+    let codes = |fixture: &Fixture| {
+        let found = fixture.diagnose_dial_failure(Finding::StreamSilent);
+        assert_eq!(found.verdict, Verdict::Broken);
+        found.findings.iter().map(code).collect::<Vec<_>>()
+    };
+    assert_eq!(codes(&fixture), [Code::PeeringDisconnected]);
+    let end = |peer: &str, name| Some(FlowEnd::new(&peer.into(), "default", "default", name));
+    let (source, destination) = (end("", "shop"), end("cluster-a", "web"));
+    let failures = [(Reason::NoHealthyEndpoint, 50)].into();
+    let counts = Counts { calls: 50, failures, ..Counts::default() };
+    let mut flow = crate::traffic::tests::healthy();
+    flow.key = FlowKey { direction: Direction::Outbound, source, destination };
+    (flow.recent, flow.latest) = (counts.clone(), counts);
+    fixture.leader.flows = vec![flow];
+    assert_eq!(codes(&fixture), [Code::PeeringDown, Code::PeeringDisconnected]);
 }
 
 #[test]

@@ -49,5 +49,5 @@ fn dialer_names_the_gateway_of_its_peer() {
     let diagnosis =
         fixture.diagnose_dial_failure(Finding::ConnectionRefused { address: ADDRESS.into() });
     assert!(diagnosis.summary.starts_with("the mesh gateway of cluster-a"), "{diagnosis:?}");
-    assert!(!suggested_commands(&diagnosis).concat().contains("grpc_tls"));
+    assert!(!diagnosis.details.concat().contains("grpc_tls"));
 }

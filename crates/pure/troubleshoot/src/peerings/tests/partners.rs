@@ -152,7 +152,12 @@ fn site_dials_no_import() {
     for (is_outbound_only, expected) in [(false, 1), (true, 0)] {
         fixture.add_gateway(is_outbound_only);
         let row = fixture.store.peering_by_id("a").unwrap();
-        let endpoints = imported_endpoints(&fixture.store, &row, Ipv4Addr::LOCALHOST.into());
+        let endpoints = imported_endpoints(
+            &fixture.store,
+            &fixture.overview(),
+            &row,
+            Ipv4Addr::LOCALHOST.into(),
+        );
         assert_eq!(endpoints.len(), expected);
     }
 }
@@ -168,6 +173,20 @@ fn hub_names_an_incapable_gateway_and_the_callers_on_consul() {
     let diagnosis = hub.connected("cluster-b");
     assert_eq!(codes(&diagnosis)[..2], ["tunnel.unsupported", "tunnel.consul-agent"]);
     assert!(diagnosis.details.concat().contains("envoy on vm"), "{diagnosis:?}");
+}
+
+#[test]
+fn hub_names_a_caller_on_consul_that_a_redirect_sends_to_a_site() {
+    let mut hub = Fixture::upgraded();
+    hub.add_caller_of("");
+    hub.observed.consul_agents = vec!["vm".to_owned()];
+    hub.apply(&json!({"PeeringTunnel": {"id": "b", "is_site": true}}));
+    for (peer, is_named) in [("cluster-a", false), ("cluster-b", true)] {
+        let redirect = json!({"Service": "api", "Peer": peer});
+        hub.write(&json!({"Kind": "service-resolver", "Name": "api", "Redirect": redirect}));
+        let found = codes(&hub.connected("cluster-b")).concat();
+        assert_eq!(found.contains("tunnel.consul-agent"), is_named, "{found}");
+    }
 }
 
 #[test]

@@ -5,27 +5,26 @@ pub(super) const ADD_PERMISSION: &str =
 pub(super) const ASK_PEERS: &str = "To close it sooner, ask their operators to deny the host's services with intentions, or block the host in the network.";
 pub(super) const DENY_SERVICES: &str = "To close it sooner, deny the host's services with intentions, which also stops their other instances, or block the host in the network.";
 pub(super) const DATAPLANE_LOG: &str = "See the log of its `consul-dataplane`.";
-pub(super) const END_MAINTENANCE: &str = "Run the printed `consul maint -disable` on that node.";
+pub(super) const END_MAINTENANCE: &str =
+    "To end it, run `consul maint -disable -service ID` on that node, with the instance's ID.";
 pub(super) const EXTENSION_LOGS: &str = "See the logs of Envoy and of the extension's server.";
-pub(super) const FIX_CAUSE: &str = "Fix the cause that the finding gives.";
 pub(super) const FIX_CHAIN: &str = "Correct the resolver, splitter or router.";
-pub(super) const FIX_CHECKS: &str = "Fix the failing checks.";
-pub(super) const FIX_ENTRIES: &str = "Correct the listed entries.";
+pub(super) const FIX_CHECKS: &str =
+    "Start or repair the instances whose checks fail, or end their maintenance.";
+pub(super) const FIX_ENTRIES: &str =
+    "Correct the gateway's listeners, or the `Parents` and `Services` of its routes.";
 pub(super) const FIX_PROXY: &str =
     "Replace its token, or correct the setting that `consul troubleshoot proxies` names.";
 pub(super) const FIX_SETTING: &str = "Correct or remove the setting.";
 pub(super) const FIX_TARGET: &str =
-    "Register the target, or run the printed command to remove it from the entry.";
-pub(super) const FIX_UPSTREAM: &str = "Correct the upstream.";
-pub(super) const FOLLOW_DETAILS: &str = "Follow the steps in the finding.";
-pub(super) const GRANT: &str = "Use a token with the permission that the finding names.";
+    "Register the target, or remove it from the resolver, splitter or router.";
+pub(super) const GRANT: &str = "Use a token with that permission, such as the one that `consul cluster login` saves on a server.";
 pub(super) const LIST_PROXIES: &str = "Run `consul troubleshoot proxies`.";
 pub(super) const MAKE_CALL: &str = "Make a call, and repeat the trace.";
-pub(super) const NEW_TOKEN: &str =
-    "Run the printed commands, and restart the proxy with the new token.";
+pub(super) const NEW_TOKEN: &str = "Restart the proxy with a token that has its service identity, and `mesh:write` for a mesh gateway.";
 pub(super) const OPEN_PORT: &str = "[Open the port](../mesh/sidecars.md#run-the-proxy-under-systemd), or register a reachable address as the `wan` tagged address.";
 pub(super) const RAISE_QUOTA: &str =
-    "Run the command that `consul peering doctor` prints in the importing cluster.";
+    "Raise the limit with `consul peering quota set` in the importing cluster.";
 pub(super) const REGISTER: &str = "Register an instance, or correct the name.";
 pub(super) const REMOVE_BIND_ADDRESS: &str =
     "Remove `bind_address` from the proxy's `config`, and register the service again.";
@@ -37,7 +36,6 @@ pub(super) const REPLACE_CERTIFICATE: &str = "Replace the certificate, or rotate
 pub(super) const RESTART_DISCONNECTED: &str = "It runs without updates, or it has stopped. Restart it, and check that no other program has its port.";
 pub(super) const RESTART_FROZEN: &str =
     "It may be frozen or overloaded. See its log, or restart it.";
-pub(super) const REVIEW: &str = "Review the listed items before you migrate.";
 pub(super) const ROUTABLE_ADDRESS: &str = "Register a routable address, or none to use the node's. A caller on another machine dials itself.";
 pub(super) const RUN_DOCTOR: &str = "Run `consul doctor`.";
 pub(super) const SEND_JWT: &str =

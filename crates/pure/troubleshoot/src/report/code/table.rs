@@ -28,9 +28,9 @@ macro_rules! table {
         }
         "Proxies" {
             ProxyNoCertificate "proxy.no-certificate" Broken, "It runs, but the mesh CA has not signed its leaf certificate. The finding quotes the error.", "Repair the CA, for example by unsealing Vault. The proxy needs no restart.";
-            ProxyNeverConnected "proxy.never-connected" Broken, "It has not received a configuration since its agent started.", "Start it, with a [token](../mesh/sidecars.md#give-a-sidecar-its-token) if ACLs are on. Without a token, ACLs hide its registration from it.";
-            ProxyDisconnected "proxy.disconnected" Broken | Unknown, "It has stopped, or has lost its agent and runs without updates.", "Read its log, and start it as for `proxy.never-connected`.";
-            ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with the token that the printed command creates. If the rejected token also registered it, its agent removes it from the catalog: register it again.";
+            ProxyNeverConnected "proxy.never-connected" Broken | Warning, "It has not received a configuration since its agent started.", "Start it, with a [token](../mesh/sidecars.md#give-a-sidecar-its-token) if ACLs are on. Without a token, ACLs hide its registration from it.";
+            ProxyDisconnected "proxy.disconnected" Broken | Unknown | Warning, "It has stopped, or has lost its agent and runs without updates.", "Read its log, and start it on its node.";
+            ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with a token that has its service identity, and register it again if the rejected token had registered it.";
             ProxyTokenInsufficient "proxy.token-insufficient" Broken, "A mesh gateway opens no listener, because its token has no `mesh` rule.", remedies::NEW_TOKEN;
             ProxyUnresponsive "proxy.unresponsive" Broken, "It is frozen or overloaded, and sends no acknowledgements.", "It may be frozen or overloaded. See its log, or restart it.";
             ProxyFrozen "proxy.frozen" Broken, "The proxy accepts connections, but does not respond.", "Read the proxy's log, and restart it.";
@@ -38,43 +38,44 @@ macro_rules! table {
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
             ProxyLeafExpired "proxy.leaf-expired" Broken, "A leaf certificate was not renewed.", remedies::RENEW_LEAF;
             ProxyLeafExpiring "proxy.leaf-expiring" Warning, "A leaf certificate has less than 5% of its lifetime left.", remedies::RENEW_LEAF;
-            ProxyUnsupported "proxy.unsupported" Warning | Unknown, "The listed settings have no effect in this proxy.", "Fix the cause that each line gives, or remove that setting.";
+            ProxyUnsupported "proxy.unsupported" Warning | Unknown, "The listed settings have no effect in this proxy.", "Remove these settings, or run a proxy that supports them.";
             ProxyUpstreamHidden "proxy.upstream-hidden" Warning, "Its token may not read an upstream, which therefore has no endpoints.", "Grant `service:read` on each upstream and its sidecar, and `node:read` on their nodes.";
-            ProxyPending "proxy.pending" Unknown, "It has not applied a change yet, or its agent cannot reach the leader or read the configuration.", "If this lasts, see the logs of the proxy and of its agent.";
+            ProxyPending "proxy.pending" Unknown | Warning, "It has not applied a change yet, or its agent cannot reach the leader or read the configuration.", "If this lasts, see the logs of the proxy and of its agent.";
             ProxyUnconfirmed "proxy.unconfirmed" Unknown, "It is a built-in proxy that sends no acknowledgements, or `allow_write_http_from` or `block_endpoints` rejects them.", "Restart it with its agent's release, and let `http_config` admit its writes to `proxy-ack`.";
             ProxyUnmanaged "proxy.unmanaged" Unknown, "Its checks pass, but it is not connected to its node's agent: another agent configures it, or it is a built-in proxy of an earlier release.", "Another agent configures it, it is a built-in proxy of an earlier release, or another program has its port. Check which program listens there.";
-            ProxyAgentFailed "proxy.agent-failed" Unknown | Broken, "Its agent has failed.", "Start the agent on that node.";
-            ProxySilent "proxy.silent" Unknown, "Its agent has missed three reports.", "Check that the agent reaches the leader, and that its token has `node:write`.";
-            ProxyUnreported "proxy.unreported" Unknown, "Its agent's token lacks `node:write`, or it has no agent and has not connected to a server.", "Only an agent on that node reports it, and its agent token needs `node:write`. After all servers have restarted, reports arrive within a minute.";
-            ProxyUnverified "proxy.unverified" Unknown, "The trace did not see the source's proxy respond.", remedies::FOLLOW_DETAILS;
-            ProxyMissing "proxy.missing" Broken, "No sidecar or gateway is registered for the service.", "Register one, or correct the name.";
+            ProxyAgentFailed "proxy.agent-failed" Unknown | Broken | Warning, "Its agent has failed.", "Start the agent on that node.";
+            ProxySilent "proxy.silent" Unknown | Warning, "Its agent has missed three reports.", "Check that the agent reaches the leader, and that its token has `node:write`.";
+            ProxyUnreported "proxy.unreported" Unknown | Warning, "Its agent's token lacks `node:write`, or it has no agent and has not connected to a server.", "Only an agent on that node reports it, and its agent token needs `node:write`. After all servers have restarted, reports arrive within a minute.";
+            ProxyUnverified "proxy.unverified" Unknown, "The trace did not see the source's proxy respond.", "Make a call, or run `consul troubleshoot call` on the proxy's node.";
+            ProxyMissing "proxy.missing" Broken | Warning, "No sidecar or gateway is registered for the service.", "Register one, or correct the name.";
             ProxyUnreadable "proxy.unreadable" Unknown, "ACLs may hide proxies or calls, or the agent could not confirm a configuration.", "Use a token with `service:read` on the services and proxies, and `node:read`.";
         }
         "Source, upstream and routes" {
             SourceMissing "source.missing" Broken | Unknown, "The caller is not registered.", "Register it, correct the name, or run the trace in its cluster.";
-            SourceNoSidecar "source.no-sidecar" Broken | Unknown, "The caller is registered without a sidecar.", "Add `connect { sidecar_service {} }`, and start the proxy.";
+            SourceNoSidecar "source.no-sidecar" Broken | Unknown | Warning, "The caller is registered without a sidecar.", "Add `connect { sidecar_service {} }`, and start the proxy.";
             SourceNotASidecar "source.not-a-sidecar" Unknown, "The caller does not call through a sidecar, so its side is not checked.", "Make a call, and see the caller's log.";
             SourceAtPeer "source.at-peer" Unknown, "The caller is at a peer, so its side is not checked.", "Run `consul troubleshoot call` there, with the destination as peer:NAME/SERVICE.";
-            SourceTooMany "source.too-many" Unknown, "The caller has more sidecars than one trace checks.", "Select the others with -node.";
+            SourceTooMany "source.too-many" Unknown, "The caller has more sidecars than one trace checks.", "Select the others with `consul troubleshoot call -node`.";
             SourceHidden "source.hidden" Unknown, "ACLs may hide sidecars of the caller.", remedies::GRANT;
-            UpstreamMissing "upstream.missing" Broken, "No upstream names the destination.", "Add the upstream that the finding prints.";
+            UpstreamMissing "upstream.missing" Broken, "No upstream names the destination.", "Add the destination to `upstreams` in the sidecar's registration.";
             UpstreamRejected "upstream.rejected" Broken | Unknown, "The sidecar rejected the upstream's listener. If another program has the port, it may answer in the sidecar's place.", "Correct the setting that the finding names, such as `local_bind_port` or `AccessLogs.Path`.";
-            UpstreamPeerOmitted "upstream.peer-omitted" Broken, "The upstream lacks `destination_peer`.", remedies::FIX_UPSTREAM;
-            UpstreamOtherTarget "upstream.other-target" Broken, "The upstream names another peer, namespace or partition.", remedies::FIX_UPSTREAM;
+            UpstreamPeerOmitted "upstream.peer-omitted" Broken, "The upstream lacks `destination_peer`.", "Set `destination_peer` in the upstream, and register the service again.";
+            UpstreamOtherTarget "upstream.other-target" Broken, "The upstream names another peer, namespace or partition.", "Correct the upstream's `destination_peer`, `destination_namespace` or `destination_partition`.";
             UpstreamClosed "upstream.closed" Broken, "The sidecar closes the connections to the upstream.", remedies::FIX_SETTING;
             UpstreamNoListener "upstream.no-listener" Broken, "The upstream has no listener.", "Set a `local_bind_port` that no other upstream has.";
             UpstreamUnreachable "upstream.unreachable" Broken, "The proxy listens on the upstream's address, but connections to it fail.", "Remove the firewall rule on that node.";
             UpstreamNoSocket "upstream.no-socket" Unknown, "The upstream's socket does not exist.", "Restart the sidecar to create it again, unless it has a file system of its own.";
+            UpstreamPortTaken "upstream.port-taken" Warning, "Another program has the port of a stopped sidecar's upstream.", "Stop that program, or give the upstream another `local_bind_port`.";
             UpstreamSharedPort "upstream.shared-port" Unknown, "Another process listens on the upstream's port, and gets some of the calls.", "Stop it, or give the upstream another `local_bind_port`.";
             UpstreamTransparent "upstream.transparent" Unknown, "A transparent proxy has a route to the destination, but the redirection cannot be checked.", "Check the rules of `consul connect redirect-traffic` on that node.";
             UpstreamNoRoute "upstream.no-route" Broken, "A transparent proxy has no route to the destination.", "Import the service, or give it a sidecar and an intention that allows the call.";
-            UpstreamOutsideMesh "upstream.outside-mesh" Unknown, "The destination has no sidecar, so a transparent proxy's calls bypass the mesh.", "Trace them with `-dns`.";
+            UpstreamOutsideMesh "upstream.outside-mesh" Unknown, "The destination has no sidecar, so a transparent proxy's calls bypass the mesh.", "Trace them with `consul troubleshoot call -dns`.";
             UpstreamUnknownQuery "upstream.unknown-query" Broken, "The upstream's prepared query does not exist.", "Create the query, or correct the upstream.";
             UpstreamEmptyQuery "upstream.empty-query" Broken, "The upstream's prepared query finds no instance.", "Compare the query's tags, metadata and `OnlyPassing` with the instances.";
-            UpstreamUnplanned "upstream.unplanned" Unknown, "The proxy's configuration could not be computed.", remedies::FIX_CAUSE;
-            UpstreamUnconfirmed "upstream.unconfirmed" Unknown, "It is unknown whether the proxy serves the upstream.", remedies::FOLLOW_DETAILS;
+            UpstreamUnplanned "upstream.unplanned" Unknown, "The proxy's configuration could not be computed.", "Check with `consul doctor` that the proxy's agent reaches a leader, and repeat the trace.";
+            UpstreamUnconfirmed "upstream.unconfirmed" Unknown, "It is unknown whether the proxy serves the upstream.", "Make a call, and check with `consul troubleshoot proxies` that the proxy's configuration is current.";
             UpstreamUnknown "upstream.unknown" Unknown, "A call to the upstream was not traced, or its requests may be denied.", "Run `consul troubleshoot call`.";
-            UpstreamUnused "upstream.unused" Warning, "In `consul doctor`, an upstream without recent calls has no healthy endpoint. The finding gives the cause.", "Fix the cause, or remove the upstream.";
+            UpstreamUnused "upstream.unused" Warning, "In `consul doctor`, an upstream without recent calls has no healthy endpoint. The finding gives the cause.", "Start an instance of the destination, or remove the upstream.";
             UpstreamRemoved "upstream.removed" Warning, "In `consul doctor`, a sidecar or gateway lost a listener or a route that had calls.", "Restore the upstream and its `local_bind_port`, or the gateway's listener or route, or change the callers. If the removal is intended, this warning ends after 15 minutes.";
             UpstreamHidden "upstream.hidden" Unknown, "ACLs hide the path from the caller.", remedies::GRANT;
             TokenUpstreamHidden "token.upstream-hidden" Broken, "ACLs hide the destination from the sidecar's token.", remedies::NEW_TOKEN;
@@ -89,19 +90,19 @@ macro_rules! table {
             RouteLocality "route.locality" Warning, "Calls leave their zone or region, because no nearer instance is healthy.", "Start or repair a nearer instance.";
             RouteUnchecked "route.unchecked" Unknown, "The discovery chain was not followed.", "Trace each of the listed targets.";
             EndpointsMissing "endpoints.missing" Broken, "The destination has no instance with a sidecar.", "Register and start a sidecar for the service.";
-            EndpointsUnhealthy "endpoints.unhealthy" Broken, "The destination has no healthy instance.", remedies::FIX_CHECKS;
+            EndpointsUnhealthy "endpoints.unhealthy" Broken | Warning, "The destination has no healthy instance.", remedies::FIX_CHECKS;
             EndpointsUnlisted "endpoints.unlisted" Unknown, "The addresses of the endpoints are not known.", remedies::MAKE_CALL;
             EndpointsHidden "endpoints.hidden" Unknown, "ACLs hide the health of the endpoints.", remedies::GRANT;
         }
         "Peering and network" {
-            ExportMissing "export.missing" Broken, "The service is not exported to this cluster.", "Run the printed `consul services export` in the peer.";
+            ExportMissing "export.missing" Broken, "The service is not exported to this cluster.", "Export it with `consul services export` in the destination's cluster.";
             ImportMissing "import.missing" Broken | Warning, "The service, or its sidecar, is not imported.", "In the peer, register and export it, and run its sidecar. A peer that runs Consul also needs a mesh gateway.";
             ImportLoopback "import.loopback" Broken | Warning, "The service is exported with a loopback address, so the caller dials its own machine. The proxy logs `UnknownIssuer`.", "A caller that dials this address reaches its own machine. Register the service with a routable address, or export it through a gateway.";
             PeeringMissing "peering.missing" Broken, "There is no peer with that name.", "Create the peering, or correct the name.";
             PeeringDegraded "peering.degraded" Warning, "The peering does not deliver every update, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringStale "peering.stale" Warning, "The peering is down, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringDown "peering.down" Broken, "The peering has imported nothing.", remedies::REPAIR_PEERING;
-            PeeringEnded "peering.ended" Broken, "The peering was deleted.", "It was deleted. Peer the clusters again with a new peering token.";
+            PeeringEnded "peering.ended" Broken | Warning, "The peering was deleted.", "It was deleted. Peer the clusters again with a new peering token.";
             PeeringQuotaExceeded "peering.quota-exceeded" Broken | Warning, "An [import quota](../operations/sizing.md#import-quotas) rejects the instances.", remedies::RAISE_QUOTA;
             PeeringQuotaPartial "peering.quota-partial" Warning, "An import quota rejects some of the instances.", remedies::RAISE_QUOTA;
             PeeringQuotaUnknown "peering.quota-unknown" Unknown, "An import quota may reject the instances.", remedies::RAISE_QUOTA;
@@ -111,7 +112,7 @@ macro_rules! table {
             LocalGatewayCannotReach "local-gateway.cannot-reach" Broken | Warning | Unknown, "The local mesh gateway cannot connect to the peer.", "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must correct the `-wan-address` of its gateway.";
             LocalGatewayNotForwarded "local-gateway.not-forwarded" Broken | Warning | Unknown, "The local mesh gateway does not forward the calls.", "Give its token `service:read` on all services and `node:read` on all nodes.";
             ReachTimeout "reach.timeout" Broken | Unknown, "The port of the destination's sidecar or gateway does not respond.", remedies::OPEN_PORT;
-            ReachFailed "reach.failed" Broken | Unknown, "The port of the destination's sidecar or gateway is unreachable.", remedies::OPEN_PORT;
+            ReachFailed "reach.failed" Broken | Unknown | Warning, "The port of the destination's sidecar or gateway is unreachable.", remedies::OPEN_PORT;
             ReachNoHandshake "reach.no-handshake" Broken, "A proxy on the way is frozen, or a gateway cannot reach the next hop.", "See the logs of the destination's proxies: one is frozen, another program has its port, a gateway cannot reach the sidecar, or the application is down.";
             GatewayNotRelayed "gateway.not-relayed" Unknown, "A gateway did not relay the trace's request.", "Open the sidecar's port to the gateway, and see the logs of both and of the application. Check that it speaks the protocol in its service-defaults.";
             ReachOtherNode "reach.other-node" Unknown, "The source also runs on another machine, whose network the agent cannot test.", "Make a call and repeat the trace, or [run it on that node](../diagnosis/calls.md#trace-a-caller-that-runs-on-other-nodes).";
@@ -122,12 +123,12 @@ macro_rules! table {
             CertificateNoRoots "certificate.no-roots" Broken, "The peer's CA roots have not arrived.", remedies::REPAIR_PEERING;
             CertificateTrustDomain "certificate.trust-domain" Broken, "The peer's trust domain is also that of another cluster.", "Run `consul peering doctor`.";
             CertificateNoCa "certificate.no-ca" Broken, "The mesh CA is not initialized.", "Set `connect.enabled` on the servers.";
-            CertificateUnchecked "certificate.unchecked" Unknown, "The endpoint's certificate was not checked.", remedies::FIX_CAUSE;
+            CertificateUnchecked "certificate.unchecked" Unknown, "The endpoint's certificate was not checked.", "Make a call, so that the caller's proxy verifies the certificate, and repeat the trace.";
         }
         "Destination" {
             DestinationMissing "destination.missing" Broken, "The destination is not registered.", remedies::REGISTER;
             DestinationUnregistered "destination.unregistered" Broken | Warning | Unknown, "No instance is registered.", remedies::REGISTER;
-            DestinationOtherName "destination.other-name" Unknown, "The destination is not registered, and the upstream has another name.", "Run the printed trace.";
+            DestinationOtherName "destination.other-name" Unknown, "The destination is not registered, and the upstream has another name.", "Run `consul troubleshoot call` with the name that the upstream has.";
             DestinationEmptySubset "destination.empty-subset" Broken, "A resolver, splitter or router leads to a subset without an instance.", "Correct the subset's filter in the service-resolver, or the tags and metadata of the instances and their sidecars.";
             DestinationChain "destination.chain" Broken, "The discovery chain leads to no service in the mesh gateway's partition.", "Correct the resolver, splitter or router, or export the service from where it runs.";
             DestinationClosed "destination.closed" Broken | Unknown, "The destination closes the connection after the handshake.", "In its cluster, run `consul intention check SOURCE DESTINATION`, with `peer:PEER/SOURCE` for a peer's service. Check that the application listens on the sidecar's `local_service_port`.";
@@ -162,14 +163,14 @@ macro_rules! table {
             ApplicationTls "application.tls" Broken | Warning, "The application expects TLS, but its sidecar sends plaintext HTTP.", "Turn TLS off in the application, because the mesh encrypts the calls. Otherwise set its `Protocol` to `tcp`, and let the callers use TLS.";
             ApplicationUnchecked "application.unchecked" Unknown | Warning | Broken, "No health check covers the address to which the sidecar forwards.", "Add a health check of `local_service_address` and `local_service_port`, or trace the call on that node, which dials them.";
             ApplicationMaintenance "application.maintenance" Broken | Warning, "The instance is in maintenance.", remedies::END_MAINTENANCE;
-            NodeMaintenance "node.maintenance" Broken | Warning, "The instance's node is in maintenance.", remedies::END_MAINTENANCE;
+            NodeMaintenance "node.maintenance" Broken | Warning, "The instance's node is in maintenance.", "Run `consul maint -disable` on that node.";
             NodeDown "node.down" Broken | Warning, "A proxy gets no calls, because a check of its node fails.", "If the node is unreachable, check its host and network, and start its agent. Otherwise fix the cause of the failing check.";
-            InstancesUnhealthy "instances.unhealthy" Broken, "Every instance is critical or in maintenance.", remedies::FIX_CHECKS;
+            InstancesUnhealthy "instances.unhealthy" Broken | Warning, "Every instance is critical or in maintenance.", remedies::FIX_CHECKS;
             InstancesHidden "instances.hidden" Unknown, "ACLs hide the instances.", remedies::GRANT;
         }
         "Authorization" {
-            IntentionMissing "intention.missing" Broken, "The default policy denies the call. An intention may lack `Peer`, name another peer, or misspell the source.", "Run the printed `consul intention create`.";
-            IntentionDenied "intention.denied" Broken | Warning, "An intention denies the call.", "If that is not intended, run the printed command.";
+            IntentionMissing "intention.missing" Broken, "The default policy denies the call. An intention may lack `Peer`, name another peer, or misspell the source.", "Allow the call with `consul intention create` in the destination's cluster.";
+            IntentionDenied "intention.denied" Broken | Warning, "An intention denies the call.", "If that is not intended, allow the call with `consul intention create -replace`.";
             IntentionL7 "intention.l7" Unknown | Warning, "An L7 intention decides each request.", remedies::ADD_PERMISSION;
             IntentionL7Denied "intention.l7-denied" Broken, "An L7 intention allows no request.", remedies::ADD_PERMISSION;
             IntentionJwt "intention.jwt" Unknown | Warning, "An intention requires a JWT.", remedies::SEND_JWT;
@@ -184,22 +185,23 @@ macro_rules! table {
             DnsDisabled "dns.disabled" Broken | Warning, "`ports.dns` is `-1`.", "Set ports.dns to a port, such as 8600, and restart the agent.";
             DnsNoAnswer "dns.no-answer" Broken | Warning, "The DNS port is blocked.", "Allow traffic to the port.";
             DnsName "dns.name" Broken | Warning, "The service's name has a dot, or is too long.", "Register it under a name that is a valid DNS label.";
-            DnsToken "dns.token" Broken | Warning, "DNS returns `NXDOMAIN` for a healthy service, because the agent has no [DNS token](../usage/dns.md#allow-lookups-with-acls) that may read the service and its nodes.", "Run the printed command.";
+            DnsToken "dns.token" Broken | Warning, "DNS returns `NXDOMAIN` for a healthy service, because the agent has no [DNS token](../usage/dns.md#allow-lookups-with-acls) that may read the service and its nodes.", "Create a token with the templated policy `builtin/dns`, and set it as `acl.tokens.dns` on that agent.";
             DnsOnlyPassing "dns.only-passing" Broken | Warning, "`dns_config.only_passing` omits every instance.", "dns_config.only_passing omits instances with a warning. Fix the check, or unset it.";
             DnsAlias "dns.alias" Warning, "The instance has a host name that no recursor resolves.", "The instance has a host name, which the agent did not resolve. Set recursors, or register an IP address, unless the source's resolver follows the CNAME itself.";
             DnsFailed "dns.failed" Broken | Warning, "The agent cannot read the catalog.", "The agent cannot read the catalog as dns_config.allow_stale and max_stale require. Run `consul doctor`.";
             DnsEmpty "dns.empty" Broken | Warning, "The agent finds no usable address.", "Register an instance with a valid address, on a node that the DNS token may read.";
-            DnsFailing "dns.failing" Broken, "In `consul doctor`, an agent has answered repeated lookups of a service without an address. The finding gives the cause.", remedies::FIX_CAUSE;
+            DnsFailing "dns.failing" Broken, "In `consul doctor`, an agent has answered repeated lookups of a service without an address. The finding gives the cause.", "Register a healthy instance that the agent's DNS token may read, or correct the name that callers look up.";
             DnsUnchecked "dns.unchecked" Unknown, "The DNS token could not be resolved.", remedies::RUN_DOCTOR;
         }
         "Observed calls" {
             Traffic "traffic" Ok | Warning | Broken | Unknown, "The state of a pair's recent calls. In a trace, they succeed.", "If they fail, run `consul troubleshoot call` for the pair.";
             TrafficIdle "traffic.idle" Ok, "No recent calls were seen.";
-            TrafficUnreported "traffic.unreported" Warning, "The source's proxy does not report its calls.", "Calls may fail unnoticed. Unless it sets `report_traffic = false`, upgrade the agents and restart the proxy. Test a request with `-path`.";
+            TrafficUnreported "traffic.unreported" Warning, "The source's proxy does not report its calls.", "Calls may fail unnoticed. Unless it sets `report_traffic = false`, upgrade the agents and restart the proxy. Test a request with `consul troubleshoot call -path`.";
             TrafficClientErrors "traffic.client-errors" Warning | Broken | Unknown, "Most requests get a 4xx status, or all do after earlier successes.", "The mesh delivers them, and the application's log has the status. For 429, raise its rate limit or call less often. Otherwise correct any route that rewrites them, check their paths and credentials, and check that `local_service_port` is the port of the right application.";
-            TrafficStale "traffic.stale" Unknown, "A proxy that made the calls has stopped, or its agent has failed or lost the servers.", "Run `consul doctor` on that node, and check that the proxy runs.";
+            TrafficStale "traffic.stale" Unknown | Warning, "A proxy that made the calls has stopped, or its agent has failed or lost the servers.", "Run `consul doctor` on that node, and check that the proxy runs.";
             TrafficFailedDials "traffic.failed-dials" Warning, "A proxy cannot reach some addresses, so calls are delayed until a retry succeeds.", "Allow TCP from the proxy to these addresses, and check that a proxy listens there. Otherwise take those instances out with `consul maint`.";
             TrafficSlow "traffic.slow" Warning, "Responses take much longer than before.", "See the load and the log of the destination's application, and the calls that it makes itself.";
+            TrafficHostRemoved "traffic.host-removed" Broken | Warning | Unknown, "A proxy refuses a caller whose host was removed from its cluster (`host-removed`).", "On the removed host, stop the caller and run `consul cluster leave -force`.";
             TrafficFileLimit "traffic.file-limit" Broken | Warning | Unknown, "A proxy has run out of file descriptors (`file-limit`).", "Raise its limit (`LimitNOFILE` or `ulimit -n`), and restart it.";
             TrafficKeySet "traffic.key-set" Broken | Warning | Unknown, "A proxy cannot fetch the key set of a JWT provider (`key-set`).", "Correct `JSONWebKeySet` in the jwt-provider, or make its server reachable from the proxy.";
             TrafficAuthorizationServer "traffic.authorization-server" Broken | Warning | Unknown, "The server of an `ext-authz` extension is unreachable or fails (`authorization-server`).", "Start or repair that server, or correct its `Target` in `EnvoyExtensions`.";
@@ -246,8 +248,8 @@ macro_rules! table {
         }
         "Incomplete traces" {
             RequestNotSent "request.not-sent" Unknown, "The upstream's listener is not a TCP port in the agent's network namespace, so the request of `-path` was not sent.", remedies::MAKE_CALL;
-            TraceFailed "trace.failed" Unknown, "A query failed, so the remaining hops were not checked.", remedies::FIX_CAUSE;
-            TraceTimeout "trace.timeout" Unknown, "The trace took too long, so the remaining hops were not checked.", remedies::FOLLOW_DETAILS;
+            TraceFailed "trace.failed" Unknown, "A query failed, so the remaining hops were not checked.", "Check with `consul doctor` that this agent reaches a leader, and repeat the trace.";
+            TraceTimeout "trace.timeout" Unknown, "The trace took too long, so the remaining hops were not checked.", "Trace one of the source's nodes with `consul troubleshoot call -node`.";
             TraceStale "trace.stale" Warning, "The cluster has no leader, so the trace may use outdated data.", remedies::RUN_DOCTOR;
         }
         "No longer reported" {
@@ -266,38 +268,38 @@ macro_rules! table {
             RejectionsCounted "rejections.counted" Warning, "Envoy has rejected a configuration.", "`consul troubleshoot proxies` and the agent's log give the reason.";
         }
         "Servers" {
-            QuorumNoServers "quorum.no-servers" Broken, "The agent reaches no working server. The finding has the error of its last join, connection or `auto_encrypt` request.", remedies::FIX_CAUSE;
+            QuorumNoServers "quorum.no-servers" Broken, "The agent reaches no working server. The finding has the error of its last join, connection or `auto_encrypt` request.", "Start a server, put its address in `retry_join`, and allow ports 8300 and 8301 to it.";
             QuorumNoLeader "quorum.no-leader" Broken, "There is no leader.", "See [Outage recovery](../operations/recovery.md).";
-            QuorumSplit "quorum.split" Broken, "Two servers in the gossip pool lead separate clusters.", remedies::FOLLOW_DETAILS;
+            QuorumSplit "quorum.split" Broken, "Two servers in the gossip pool lead separate clusters.", "Save a snapshot of each cluster, keep the one whose data is right, and [reset the other's servers](../operations/recovery.md).";
             QuorumNoTolerance "quorum.no-tolerance" Warning, "There are several voters, and one more failure loses the quorum.", "Repair or replace the servers that do not count.";
-            ServerUnreachable "server.unreachable" Broken | Unknown, "A server does not respond within 3 s. The status is unknown if it still takes part in Raft.", "Fix the cause that the finding gives. Start the server only if it has stopped.";
+            ServerUnreachable "server.unreachable" Broken | Unknown | Warning, "A server does not respond within 3 s. `consul doctor` only warns while there is a leader.", "Start the server if it has stopped, and otherwise allow TCP to its RPC port.";
             ServerLink "server.link" Warning, "A server cannot open an RPC connection to another. The failure tolerance counts only connections that work in both directions.", "Allow TCP on the RPC port in both directions.";
             ServerLagging "server.lagging" Warning, "A server responds, but autopilot has considered it unhealthy for 2 s.", "Check its disk latency, its CPU load, and ports 8300 and 8301 to the leader.";
-            ServerNotInRaft "server.not-in-raft" Warning, "A running server is not in the Raft configuration.", remedies::FOLLOW_DETAILS;
+            ServerNotInRaft "server.not-in-raft" Warning, "A running server is not in the Raft configuration.", "Allow TCP from the leader to its RPC port, and give it a node name and ID of its own.";
             ServerCannotWrite "server.cannot-write" Broken, "A write to a server's disk has failed, and the server rejects writes.", "Free space, or repair the disk.";
-            ServerQuarantined "server.quarantined" Broken, "A server's state [differs from that of the majority](../operations/recovery.md#differing-state). It serves no reads and does not lead until it has repaired itself.", "Wait for the repair. If it keeps failing, fix the cause, or reset that server.";
+            ServerQuarantined "server.quarantined" Broken, "A server's state [differs from that of the majority](../operations/recovery.md#differing-state). It serves no reads and does not lead until it has repaired itself.", "Wait for the repair. If it keeps failing, check that server's disk and its connection to the leader, or reset it.";
             ServerStateDiffers "server.state-differs" Broken, "The servers' states [differ, and none has a majority](../operations/recovery.md#differing-state), so no server is repaired.", "Start any server that is down, and run `consul operator raft compare`. If there is still no majority, pick the server whose data is right, run `consul snapshot save -stale` on it, restore that snapshot, and compare again.";
             ServerHistoryDiffers "server.history-differs" Broken, "A server has [committed writes that the leader lacks](../operations/recovery.md#saved-states), as after another server returned with an old disk image. It keeps them, and does not follow that leader.", "Run `consul snapshot save -stale lost.snap` on that server, and then reset it as in docs/operations/recovery.md. `consul snapshot decode lost.snap` shows the data to write again. Restoring the file would undo the cluster's later writes.";
             ServerStateSaved "server.state-saved" Warning, "A server has [saved a state](../operations/recovery.md#saved-states) that differed from the cluster's.", "Read the snapshot file with `consul snapshot decode`, and write again what is missing. Restoring it would undo the cluster's later writes. It holds secrets. Delete these paths to end this warning.";
             ServerFilesDamaged "server.files-damaged" Warning, "A server has found [damage in its Raft files](../operations/recovery.md#damaged-files).", "Check that server's disk. Once all servers are healthy, delete these paths to end this warning.";
             ServerRepaired "server.repaired" Warning, "A server's state differed and was repaired. The server keeps a copy of its earlier state.", "Please report this with the tables and the server's log, because the cause is a bug or faulty hardware. The copy holds secrets, so do not attach it. Delete it to end this warning.";
             BackupDamaged "backup.damaged" Warning, "A server cannot read back one of its retained backups.", "Check its disk, and the programs that write to backup.directory. Then delete or replace the damaged files.";
-            BackupNotCopied "backup.not-copied" Warning, "The last run of [`backup.command`](../operations/backup.md#copy-backups-off-the-host) failed.", "Its output is in the file *-command.log in backup.directory. After a fix, consul reload retries at once.";
-            BackupFailing "backup.failing" Warning, "A server's last attempt to save a [scheduled backup](../operations/backup.md#schedule-backups) failed.", remedies::FIX_CAUSE;
+            BackupNotCopied "backup.not-copied" Warning, "The last run of [`backup.command`](../operations/backup.md#copy-backups-off-the-host) failed.", "Its output is in the file *-command.log in backup.directory. After a fix, `consul reload` retries at once.";
+            BackupFailing "backup.failing" Warning, "A server's last attempt to save a [scheduled backup](../operations/backup.md#schedule-backups) failed.", "Free space in `backup.directory`, and let the agent's user write there.";
             BackupOverdue "backup.overdue" Warning, "A scheduled backup is late by one interval (5 s to 10 minutes), because the server has no leader or the disk is slow.", "See that server's log, and check its disk and network.";
             AdmissionWaiting "admission.waiting" Warning, "A server without a credential [waits for approval](../operations/security.md#approve-a-server).", "Approve it if it is yours, and otherwise stop it.";
-            AdmissionOff "admission.off" Warning, "ACLs are on, but a member's release or settings let any server join.", remedies::FOLLOW_DETAILS;
-            AdmissionGossipKey "admission.gossip-key" Warning, "The gossip key, which client agents hold too, admits a server.", remedies::FOLLOW_DETAILS;
+            AdmissionOff "admission.off" Warning, "ACLs are on, but a member's release or settings let any server join.", "Run every server with release 0.4.0 or later and ACLs, and without `disable_server_admission` or `raft_max_apply_version`.";
+            AdmissionGossipKey "admission.gossip-key" Warning, "The gossip key, which client agents hold too, admits a server.", "[Set up TLS between agents](../operations/keys.md#set-up-tls-between-agents) with `verify_incoming` and `verify_server_hostname`.";
         }
         "Agents and gossip" {
             AgentDisconnected "agent.disconnected" Broken, "Another client agent reaches the servers through gossip, but not on port 8300.", "Allow TCP from that agent to the port, and check its TLS settings.";
             HealthStale "health.stale" Warning, "An agent [cannot sync](../diagnosis/cluster.md#find-nodes-with-stale-health). `consul doctor` reports this if no other finding gives the cause.", "Run `consul doctor` on that node.";
             SyncBlocked "sync.blocked" Broken, "The agent [cannot write a service or check](discovery.md#revoked-tokens) to the catalog, or its partition does not exist.", "Register it again with a valid token, or create the partition.";
-            HostRemoved "host.removed" Warning, "A [removed host](cluster.md#records-of-removed-hosts) is still a member, or still sends gossip.", "Give it no new credentials. Run sudo consul cluster leave -force on it, or stop it, and block it in the network.";
-            MemberFailed "member.failed" Warning, "An agent does not respond to gossip.", "Start it, or remove it with the printed command.";
+            HostRemoved "host.removed" Warning, "A [removed host](cluster.md#records-of-removed-hosts) is still a member, or still sends gossip.", "Give it no new credentials. Run `sudo consul cluster leave -force` on it, or stop it, and block it in the network.";
+            MemberFailed "member.failed" Warning, "An agent does not respond to gossip.", "Start it, or remove it with `consul force-leave` if it is gone for good.";
             GossipUdpBlocked "gossip.udp-blocked" Warning, "Three recent probes to or from an agent were acknowledged only over TCP.", "Allow UDP on the gossip port (ports.serf_lan, 8301) in both directions.";
-            GossipKeyMissing "gossip.key-missing" Warning | Broken, "Some members lack a gossip key. Broken if others encrypt with it.", "Find the key with consul keyring -list, then pass it to consul keyring -install, or to consul keyring -remove if it is obsolete.";
-            GossipPrimaryKey "gossip.primary-key" Warning, "The members encrypt with different keys.", "Finish the rotation: pass the new key to consul keyring -use.";
+            GossipKeyMissing "gossip.key-missing" Warning | Broken, "Some members lack a gossip key. Broken if others encrypt with it.", "Find the key with `consul keyring -list`, then pass it to `consul keyring -install`, or to `consul keyring -remove` if it is obsolete.";
+            GossipPrimaryKey "gossip.primary-key" Warning, "The members encrypt with different keys.", "Finish the rotation: pass the new key to `consul keyring -use`.";
             GossipUndecryptable "gossip.undecryptable" Warning, "Gossip with another key arrived in the last 90 s, for example from an agent that tries to join.", "Give the sender the cluster's key, or stop it.";
             VersionSkew "version.skew" Warning, "The agents run different releases, or the servers differ in `raft_max_apply_version`.", "Finish the upgrade.";
             VersionConsulServer "version.consul-server" Broken, "A Consul server is alive in the gossip pool. It answers stale reads and DNS with outdated data, and accepts deleted tokens.", "Stop them now, unless `consul migrate status` says that they are needed.";
@@ -305,7 +307,7 @@ macro_rules! table {
             DiskLow "disk.low" Warning | Broken, "The file system of `data_dir` has less free space than both 10% and 2 GiB, or than both 2% and 20 GiB, or has almost no inodes. Broken under 1 MiB.", "Free space on the file system of its data_dir, or enlarge it. Do not delete files in the raft directory.";
             DiskUnwritable "disk.unwritable" Broken, "The agent may not write to `data_dir`, or its file system is read-only.", "Let the agent's user write there, or mount the file system read-write.";
             LimitsOpenFiles "limits.open-files" Warning | Broken, "The agent uses 90% of its file descriptors. Broken at the limit. Checked on Linux only.", "At the limit, it accepts no connection and opens no file. Raise the limit (LimitNOFILE under systemd) and restart it, or stop the client that holds the connections.";
-            LimitsRequestRate "limits.request-rate" Warning, "`limits.request_limits` has rejected a request in the last 60 s.", "Raise read_rate or write_rate in limits.request_limits, and run consul reload. The metric rpc.rate_limit.exceeded names the operations.";
+            LimitsRequestRate "limits.request-rate" Warning, "`limits.request_limits` has rejected a request in the last 60 s.", "Raise read_rate or write_rate in limits.request_limits, and run `consul reload`. The metric rpc.rate_limit.exceeded names the operations.";
             ClockSkew "clock.skew" Warning | Broken, "An agent's clock differs from the majority's by 10 s. Broken at 60 s, and if a TLS handshake fails because of a clock.", "Synchronize the clocks of both machines with NTP.";
         }
         "Certificates and CAs" {
@@ -313,13 +315,13 @@ macro_rules! table {
             CertificateInvalid "certificate.invalid" Broken, "A certificate that `certificate.expiring` covers has expired or is not valid yet, or a `cert_file` has a [wrong name, chain or key usage](security.md#certificate-checks).", remedies::REPLACE_CERTIFICATE;
             CertificateOtherCa "certificate.other-ca" Warning, "The RPC certificate of a client agent or a single server is not from a CA in its own `ca_file`. It works only if the other agents trust its CA.", "Add that CA to `ca_file`, or replace the certificate.";
             AgentCaRotation "agent-ca.rotation" Warning | Broken | Ok, "A rotation of the [agent CA](../operations/keys.md#rotate-the-agent-ca) has waited for a server for more than 5 s. The commands that rotate the CA also report their result with this code.", "Start that server, or remove it.";
-            AgentCaMissing "agent-ca.missing" Warning, "The servers set `agent_ca.enabled`, but their data has no CA.", remedies::FOLLOW_DETAILS;
+            AgentCaMissing "agent-ca.missing" Warning, "The servers set `agent_ca.enabled`, but their data has no CA.", "Restore a snapshot that has the agent CA, or give the agents certificate files and unset `agent_ca.enabled`.";
             CaCannotSign "ca.cannot-sign" Broken, "Vault is sealed or unreachable, rejects the mesh CA's token, or cannot certify joined hosts. The finding says how long the leaf, peering and intermediate certificates last.", "Unseal or repair Vault, or give the CA a valid token.";
-            CaAtRisk "ca.at-risk" Warning, "The Vault CA signs, but a renewal fails, or its token cannot be renewed and has less than 7 days left. Also: the root mount has another default issuer, or the root has an unsupported key or only Vault's default lifetime.", remedies::FIX_CAUSE;
+            CaAtRisk "ca.at-risk" Warning, "The Vault CA signs, but a renewal fails, or its token cannot be renewed and has less than 7 days left. Also: the root mount has another default issuer, or the root has an unsupported key or only Vault's default lifetime.", "Give the CA a renewable Vault token and a valid root with `consul connect ca set-config`.";
             CaUnchecked "ca.unchecked" Unknown, "A new leader has yet to check Vault.", "Run this again shortly.";
         }
         "Tokens and settings" {
-            TokenExpiring "token.expiring" Warning, "An ACL token that is not from a login expires within 7 days.", "An expiration time cannot be changed. Create a new token with consul acl token create, give it to the holder, and delete the old one.";
+            TokenExpiring "token.expiring" Warning, "An ACL token that is not from a login expires within 7 days.", "An expiration time cannot be changed. Create a new token with `consul acl token create`, give it to the holder, and delete the old one.";
             AgentTokenExpiring "agent-token.expiring" Warning, "One of an agent's `acl.tokens` expires within 7 days, and is not from a login.", remedies::SET_AGENT_TOKEN;
             AgentTokenRejected "agent-token.rejected" Broken, "One of an agent's `acl.tokens` has expired or does not exist.", remedies::SET_AGENT_TOKEN;
             AgentTokenDenied "agent-token.denied" Broken, "A client agent's token lacks `node:write` on its node.", remedies::SET_AGENT_TOKEN;
@@ -328,14 +330,14 @@ macro_rules! table {
             SettingsApiExposed "settings.api-exposed" Warning, "Other machines can use the HTTP API, and ACLs do not deny by default.", "Bind it to 127.0.0.1, or enable ACLs with default_policy = \"deny\".";
             SettingsXdsExposed "settings.xds-exposed" Warning, "The machines in `xds.allowed_cidrs` get xDS, with the proxies' private keys, without any credential.", "Enable ACLs, or remove xds.allowed_cidrs.";
             SettingsRpcUnverified "settings.rpc-unverified" Warning, "ACLs are on, but other machines reach port 8300 without verified TLS.", "[Set up TLS between agents](../operations/keys.md#set-up-tls-between-agents). Set verify_incoming, verify_outgoing and verify_server_hostname in tls.internal_rpc, or set bind_addr = \"127.0.0.1\" on a server that needs no other agents.";
-            SettingsGossipUnencrypted "settings.gossip-unencrypted" Warning, "The pool has several members, and the agent accepts plaintext gossip from other machines.", "Set encrypt to a key from consul keygen on all agents, with encrypt_verify_incoming.";
+            SettingsGossipUnencrypted "settings.gossip-unencrypted" Warning, "The pool has several members, and the agent accepts plaintext gossip from other machines.", "Set encrypt to a key from `consul keygen` on all agents, with encrypt_verify_incoming.";
             SettingsRemoteScripts "settings.remote-scripts" Warning, "`enable_script_checks` is set without default-deny ACLs or `allow_write_http_from`.", "Replace enable_script_checks with enable_local_script_checks.";
             SettingsNoGrpc "settings.no-grpc" Warning, "A proxy has never connected, and its agent has no gRPC port, which Envoy needs.", "Set `ports.grpc`, and restart the agent.";
-            SettingsOtherDatacenter "settings.other-datacenter" Warning, "A server's data was written under another `datacenter`.", remedies::FOLLOW_DETAILS;
+            SettingsOtherDatacenter "settings.other-datacenter" Warning, "A server's data was written under another `datacenter`.", "Set `datacenter` back to the name in its data, and restart it.";
             SettingsAclsDisabled "settings.acls-disabled" Warning, "A server's data has ACL tokens, but ACLs are disabled.", "Any client can read and change what they protected. Restore the acl block of its configuration, and restart it.";
         }
         "Catalog and mesh" {
-            ReferencePeer "reference.peer" Warning, "[Stored configuration](../diagnosis/references.md) names a peer that has no peering, or a peer group without members.", "Correct the name, or create the peering. For a group, add a member with `-group`.";
+            ReferencePeer "reference.peer" Warning, "[Stored configuration](../diagnosis/references.md) names a peer that has no peering, or a peer group without members.", "Correct the name, or create the peering. For a group, add a member with `consul peering terms set -group`.";
             ReferenceTenancy "reference.tenancy" Warning, "Stored configuration names a partition or namespace that does not exist.", "Correct the name, or create the partition or namespace.";
             ReferenceEntry "reference.entry" Warning, "Stored configuration names a sameness group, JWT provider, certificate, API gateway, listener, subset or prepared query that does not exist.", "Correct the name, or write what is missing.";
             ReferenceImport "reference.import" Warning, "Stored configuration names a service that a peer or a sameness group does not provide.", "Correct the name, or register the service in the peer and export it with `consul services export`. A suspension or an allow-list also removes imports; `consul peering doctor` names those.";
@@ -349,69 +351,69 @@ macro_rules! table {
             IntentionDefaultMismatch "intention.default-mismatch" Warning, "A server denies the calls that match no intention, but the settings of the named agents allow them.", "Set default_intention_policy = \"deny\" on them, and restart them.";
         }
         "Checks that could not be made" {
-            ReferenceNotChecked "reference.not-checked" Warning, "[Stored configuration](../diagnosis/references.md) was not checked in full.", "Use a token with read access to `mesh`, `peering`, `acl` and all services, intentions and prepared queries.";
-            QuorumNotChecked "quorum.not-checked" Unknown, "No server described the quorum.", "consul operator raft list-peers -stale shows the Raft configuration.";
-            ServerNotChecked "server.not-checked" Unknown, "A server was not checked.", remedies::FIX_CAUSE;
-            AgentNotChecked "agent.not-checked" Unknown, "A client agent was not checked.", "Run `consul doctor` on that node.";
+            ReferenceNotChecked "reference.not-checked" Warning | Ok, "[Stored configuration](../diagnosis/references.md) was not checked in full.", "Use a token with read access to `mesh`, `peering`, `acl` and all services, intentions and prepared queries.";
+            QuorumNotChecked "quorum.not-checked" Unknown, "No server described the quorum.", "`consul operator raft list-peers -stale` shows the Raft configuration.";
+            ServerNotChecked "server.not-checked" Unknown, "A server was not checked.", "Run `consul doctor` on that server.";
+            AgentNotChecked "agent.not-checked" Unknown | Warning, "A client agent was not checked.", "Run `consul doctor` on that node.";
             MemberNotChecked "member.not-checked" Unknown, "The members of the gossip pool were not checked.", remedies::GRANT;
-            MeshNotChecked "mesh.not-checked" Warning | Unknown, "Proxies, peerings or calls were not checked. A warning if the token lacks a permission, or a proxy or server lacks support.", remedies::FIX_CAUSE;
+            MeshNotChecked "mesh.not-checked" Warning | Unknown | Ok, "Proxies, peerings or calls were not checked. A warning if the token lacks a permission, or a proxy or server lacks support.", "Run `consul cluster login` and `consul doctor` on a server of the latest release, once there is a leader.";
             DoctorHidden "doctor.hidden" Warning | Unknown | Broken, "There are findings that [a host's or a team's token](../diagnosis/cluster.md#run-it-with-acls) may not read.", "On a server, run `consul cluster login` and `consul doctor`.";
-            GossipNotChecked "gossip.not-checked" Unknown, "The gossip keys were not checked.", remedies::FIX_CAUSE;
-            DiskNotChecked "disk.not-checked" Unknown, "The free space of `data_dir` was not checked.", remedies::FIX_CAUSE;
+            GossipNotChecked "gossip.not-checked" Unknown | Ok | Warning, "The gossip keys were not checked.", "Run `consul keyring -list` with a token that has `keyring:read`.";
+            DiskNotChecked "disk.not-checked" Unknown, "The free space of `data_dir` was not checked.", "Check that `data_dir` exists and that the agent's user may read it.";
             SettingsNotChecked "settings.not-checked" Unknown, "An agent's settings were not checked.", remedies::GRANT;
-            TokenNotChecked "token.not-checked" Unknown, "The expiry of ACL tokens was not checked.", remedies::GRANT;
+            TokenNotChecked "token.not-checked" Unknown | Ok, "The expiry of ACL tokens was not checked.", remedies::GRANT;
             AgentTokenNotChecked "agent-token.not-checked" Unknown, "No server verified one of an agent's `acl.tokens`.", "Repeat the command when the agent reaches a server.";
-            IntentionNotChecked "intention.not-checked" Unknown, "The intentions on Consul's client agents were not checked.", remedies::FIX_CAUSE;
+            IntentionNotChecked "intention.not-checked" Unknown, "The intentions on Consul's client agents were not checked.", "Repeat the command with a token that may read all intentions, once there is a leader.";
         }
         "Lasting failures" {
-            FailureRepeated "failure.repeated" Warning, "Any message without another code. Ends when it stops.", "Fix the cause that the message gives. consul monitor on that agent shows its context.";
-            FailureGossip "failure.gossip" Warning, "Errors on the gossip port. Ends when they stop.", "Fix the cause that the message gives. If it names none, allow TCP and UDP on the gossip port between all agents, and keep other programs off it.";
+            FailureRepeated "failure.repeated" Warning, "Any message without another code. Ends when it stops.", "Run `consul monitor` on that agent to see the message's context.";
+            FailureGossip "failure.gossip" Warning, "Errors on the gossip port. Ends when they stop.", "Allow TCP and UDP on the gossip port between all agents, and keep other programs off it.";
             FailureRpc "failure.rpc" Warning, "Rejected RPC connections. Ends when they stop.", "Correct or stop the agent or program at the address that the message names.";
-            FailureSync "failure.sync" Warning, "Syncing has failed for 10 s. Ends at the next sync.", "Fix the cause that the message gives. The agent retries by itself.";
-            FailureJoin "failure.join" Warning, "`retry_join` reaches no agent. Ends at a join.", "Fix the cause that the message gives, or correct retry_join and restart the agent.";
+            FailureSync "failure.sync" Warning, "Syncing has failed for 10 s. Ends at the next sync.", "Let the agent reach a leader on port 8300, with tokens that may write its node and services. It retries by itself.";
+            FailureJoin "failure.join" Warning, "`retry_join` reaches no agent. Ends at a join.", "Allow TCP to the gossip port of those addresses, or correct retry_join and restart the agent.";
             JoinRefused "join.refused" Warning, "A joining agent has a member's name or ID, or another datacenter. Ends when its address joins, or after 90 s.", "That agent is not a member, and its services are not in the catalog. Correct it and restart it, or stop it.";
-            FailureMembership "failure.membership" Warning, "The leader cannot add a member to the catalog or to Raft. Ends when it is added, or after 90 s.", "Fix the cause that the message gives. The servers retry by themselves.";
-            FailureReload "failure.reload" Warning, "A reload failed. Ends at a successful reload.", "A restart may fail too. Correct the files, and run consul reload on that agent.";
-            FailureDefinition "failure.definition" Warning, "A definition in a file failed. Ends at a successful reload.", "Fix the cause that the message gives, and run consul reload on that agent.";
-            FailureRestartNeeded "failure.restart-needed" Warning, "A reload changed a setting that needs a restart. Ends at a restart, or when the change is undone.", "Restart that agent, or undo the change and run consul reload.";
-            FailureStartup "failure.startup" Warning, "A port or a response header could not be used. Ends at a restart.", "Fix the cause that the message gives, and restart that agent.";
+            FailureMembership "failure.membership" Warning, "The leader cannot add a member to the catalog or to Raft. Ends when it is added, or after 90 s.", "Give the member a node name and ID of its own, and an address that the leader reaches. The servers retry by themselves.";
+            FailureReload "failure.reload" Warning, "A reload failed. Ends at a successful reload.", "A restart may fail too. Correct the files, and run `consul reload` on that agent.";
+            FailureDefinition "failure.definition" Warning, "A definition in a file failed. Ends at a successful reload.", "Correct the definition in its file, and run `consul reload` on that agent.";
+            FailureRestartNeeded "failure.restart-needed" Warning, "A reload changed a setting that needs a restart. Ends at a restart, or when the change is undone.", "Restart that agent, or undo the change and run `consul reload`.";
+            FailureStartup "failure.startup" Warning, "A port or a response header could not be used. Ends at a restart.", "Free the port or correct the header, and restart that agent.";
             FailureCheck "failure.check" Warning, "A check cannot run. Ends when it is replaced or removed.", "Correct the check or the agent's settings, and register the check again.";
-            FailureRecursors "failure.recursors" Warning, "All DNS recursors failed. Ends at the next result, or after 90 s.", "Names outside Consul's domain fail. Correct recursors and run consul reload, or allow DNS traffic to them.";
-            FailureWatch "failure.watch" Warning, "A watch failed. Ends at the next success or reload.", "Correct the watch or its token in watches, and run consul reload on that agent.";
-            FailureWatchHandler "failure.watch-handler" Warning, "The handler of a watch failed. Ends at the next success or reload.", "Repair the program or endpoint, or correct it in watches. consul reload runs it again.";
+            FailureRecursors "failure.recursors" Warning, "All DNS recursors failed. Ends at the next result, or after 90 s.", "Names outside Consul's domain fail. Correct recursors and run `consul reload`, or allow DNS traffic to them.";
+            FailureWatch "failure.watch" Warning, "A watch failed. Ends at the next success or reload.", "Correct the watch or its token in watches, and run `consul reload` on that agent.";
+            FailureWatchHandler "failure.watch-handler" Warning, "The handler of a watch failed. Ends at the next success or reload.", "Repair the program or endpoint, or correct it in watches. `consul reload` runs it again.";
             FailureAudit "failure.audit" Warning, "The audit log cannot be written. Ends at the next successful write.", "Free space or repair the disk at the path in audit.sink.";
             FailureTelemetry "failure.telemetry" Warning, "A metrics sink cannot be written. Ends at the next successful write.", "Start the collector, or correct its address in telemetry and restart the agent.";
             FailureStorage "failure.storage" Warning, "A file in `data_dir` cannot be written.", "Free space there, and let the agent's user write to it. The next successful write of that file ends this finding.";
-            FailureAgentCa "failure.agent-ca" Warning, "An agent cannot save its managed certificate files, and uses the new ones from memory; or a server's certificate is about to expire and its data lacks the CA. Ends at the renewal.", "Fix the cause that the message gives. The agent retries by itself.";
-            FailureAutoEncrypt "failure.auto-encrypt" Warning, "A client agent cannot obtain or renew its certificate. Ends at the renewal.", "It loses its connection when its current certificate expires. Fix the cause that the message gives.";
-            FailureLeaf "failure.leaf" Warning, "A leaf certificate cannot be renewed. Ends at the renewal.", "Calls fail when they expire. Fix the cause that the message gives; consul troubleshoot proxies shows the time left.";
-            FailureTokenRotation "failure.token-rotation" Warning, "An agent cannot save its host's new ACL tokens, or an Envoy still uses a previous one. Ends when the previous tokens are deleted.", "Fix the cause that the message gives. The agent retries by itself.";
-            FailureConnections "failure.connections" Warning, "A client is at `http_max_conns_per_client`. Ends when it has closed half of its connections, or after 90 s.", "Fix that client, or raise limits.http_max_conns_per_client and run consul reload.";
+            FailureAgentCa "failure.agent-ca" Warning, "An agent cannot save its managed certificate files, and uses the new ones from memory; or a server's certificate is about to expire and its data lacks the CA. Ends at the renewal.", "Let the agent's user write its certificate files, or restore a snapshot that has the CA. The agent retries by itself.";
+            FailureAutoEncrypt "failure.auto-encrypt" Warning, "A client agent cannot obtain or renew its certificate. Ends at the renewal.", "Before its certificate expires, let it reach a server on port 8300, with an agent token that has `node:write`.";
+            FailureLeaf "failure.leaf" Warning, "A leaf certificate cannot be renewed. Ends at the renewal.", "Before they expire, repair the CA, or give the proxy a token with `service:write`; `consul troubleshoot proxies` shows the time left.";
+            FailureTokenRotation "failure.token-rotation" Warning, "An agent cannot save its host's new ACL tokens, or an Envoy still uses a previous one. Ends when the previous tokens are deleted.", "Let the agent's user write its token files, and restart each Envoy with its new token. The agent retries by itself.";
+            FailureConnections "failure.connections" Broken | Warning, "A client is at `http_max_conns_per_client`, so new connections from its address get 429. Agents up to 0.5.0 report a warning. Ends when it has closed half of its connections, or after 90 s.", "Fix that client, or raise limits.http_max_conns_per_client and run `consul reload`.";
             FailureAuthMethod "failure.auth-method" Warning, "The keys of an auth method cannot be refreshed. Ends at the next refresh, or after 90 s.", "Logins fail when the cached keys expire. Restore the provider, or correct the auth method.";
-            FailureProxy "failure.proxy" Warning, "A proxy has no working configuration. Ends when it has one.", "consul troubleshoot proxies names the proxy and the remedy.";
+            FailureProxy "failure.proxy" Warning, "A proxy has no working configuration. Ends when it has one.", "`consul troubleshoot proxies` names the proxy and the remedy.";
             FailureProxyToken "failure.proxy-token" Warning, "An Envoy at a Consul agent [no longer follows intentions](consul-agents.md#deleted-tokens), because its token is rejected.", "Register the proxy again with a valid token and restart Envoy with it, or stop Envoy and deregister it. This finding ends 3 minutes after the last message.";
             FailurePeering "failure.peering" Warning, "A peering has an error. This needs `peering:read` instead. Ends with the error.", "Run `consul peering doctor`.";
         }
         "Conditions of a peering" {
-            PeeringUnreachable "peering.unreachable" Broken, "The peer's address does not resolve, has no route, or accepts no connection.", "Start the peer, allow TCP to its address, or correct the address.";
+            PeeringUnreachable "peering.unreachable" Broken | Warning, "The peer's address does not resolve, has no route, or accepts no connection.", "Start the peer, allow TCP to its address, or correct the address.";
             PeeringProxyFailed "peering.proxy-failed" Broken, "The forward proxy in `HTTPS_PROXY` opens no tunnel to the peer.", "Repair the proxy, or dial directly with `peering.use_https_proxy = false` on the servers.";
             PeeringClockSkew "peering.clock-skew" Broken, "The peer's certificate is not valid at the local time.", "Correct the clocks, or renew the peer's certificate.";
-            PeeringUntrusted "peering.untrusted" Broken, "The server's certificate is not from the peer's CA.", "Correct the address, or use a new peering token.";
-            PeeringPeerStarting "peering.peer-starting" Broken, "The peer's server has no certificate yet.", "Wait for the next attempt.";
+            PeeringUntrusted "peering.untrusted" Broken, "The server's certificate is not from the peer's CA.", "Exempt the peer's address from TLS inspection, or correct it. Only a rebuilt peer needs a new peering token.";
+            PeeringPeerStarting "peering.peer-starting" Broken | Warning, "The peer's server has no certificate yet.", "Wait for the next attempt.";
             PeeringUnsupported "peering.unsupported" Broken, "The server does not implement the peering protocol.", "Correct the address, or enable peering there.";
             PeeringRejected "peering.rejected" Broken, "The peer rejects the stream, has no record of the peering, or has given it to another cluster.", "Establish the peering again with a new token.";
-            PeeringDisconnected "peering.disconnected" Broken, "The stream is lost or silent, or the dialer has disconnected.", "Run `consul peering doctor` in the dialing cluster.";
+            PeeringDisconnected "peering.disconnected" Broken | Warning, "The stream is lost or silent, or the dialer has disconnected.", "Run `consul peering doctor` in the dialing cluster.";
             PeeringTokenUnused "peering.token-unused" Warning | Broken, "The peering token has not been used.", "Use it in the other cluster.";
-            PeeringAdvertisedAddresses "peering.advertised-addresses" Warning, "This cluster's tokens advertise unusable addresses.", remedies::FIX_CAUSE;
-            PeeringGatewayBypassed "peering.gateway-bypassed" Warning, "`PeerThroughMeshGateways` is set, but the stream uses no mesh gateway.", remedies::FOLLOW_DETAILS;
+            PeeringAdvertisedAddresses "peering.advertised-addresses" Warning, "This cluster's tokens advertise unusable addresses.", "Give the servers or mesh gateways addresses that the peer reaches, or pass them to `consul peering generate-token -server-external-addresses`.";
+            PeeringGatewayBypassed "peering.gateway-bypassed" Warning, "`PeerThroughMeshGateways` is set, but the stream uses no mesh gateway.", "Run a mesh gateway, and establish the peering again with a new token, or unset `PeerThroughMeshGateways`.";
             PeeringProxiesCritical "peering.proxies-critical" Warning, "Some sidecars or gateways that carry the peer's calls are critical.", remedies::FIX_CHECKS;
-            PeeringSharedSecret "peering.shared-secret" Warning, "Several clusters use the stream's secret, or the dialer still uses the previous one.", "Stop a restored copy, or restore it with `-omit-dialing-peerings`. Establishing the peering again in one cluster locks out the other.";
+            PeeringSharedSecret "peering.shared-secret" Warning, "Several clusters use the stream's secret, or the dialer still uses the previous one.", "If a new token was used, restart the dialer's leader. Otherwise stop a restored copy, or restore it with `-omit-dialing-peerings`. Establishing the peering again in one cluster locks out the other.";
             PeeringSharedCa "peering.shared-ca" Warning, "The peer shares its CA with another cluster.", "Rotate the CA of one of them. Callers are told apart by datacenter, but clusters with one CA key can impersonate each other.";
             PeeringQuotaNearlyFull "peering.quota-nearly-full" Warning, "At least 80% of an import quota is used.", remedies::RAISE_QUOTA;
             PeeringUnrecognized "peering.unrecognized" Unknown, "A server reports a condition that this release does not know.", "Run the command with the servers' release.";
             ExportUncallable "export.uncallable" Broken | Warning, "An exported service is registered, but the peer cannot call it through the mesh.", "Repair the sidecar or gateway that the finding names. A router, splitter or redirect needs a mesh gateway.";
             ExportChainBypassed "export.chain-bypassed" Ok, "The peer's calls bypass a router, splitter or redirect, because there is no mesh gateway.";
-            EndpointsDegraded "endpoints.degraded" Warning, "Calls work, but some endpoints receive none.", remedies::FIX_CAUSE;
+            EndpointsDegraded "endpoints.degraded" Warning, "Calls work, but some endpoints receive none.", "Start the instances and proxies whose checks fail, or deregister them.";
             IntentionRestricted "intention.restricted" Warning, "No intention of the peer allows the calls of an upstream that is idle.", "Allow the calls in the peer, or remove the upstream.";
         }
         "Terms and tunnels" {
@@ -419,10 +421,10 @@ macro_rules! table {
             PeeringGroupEmpty "peering.group-empty" Warning, "A peer group has no members.", "Correct its name, or add a peer with `consul peering terms set -group`.";
             PeeringGroupUnused "peering.group-unused" Warning, "No export, intention or terms name a peer's group.", "Correct its name with `consul peering terms set -group`, or give the group exports, intentions or terms.";
             TermsSuspended "terms.suspended" Broken | Warning, "One of the clusters has suspended the peering, so nothing is exported or imported.", "In the cluster that suspended it, run `consul peering resume`.";
-            TermsEnded "terms.ended" Broken, "The peering has passed the end date in one cluster's terms, and is suspended.", "Delete the peering. To continue it instead, the cluster that set the date runs `consul peering terms set -ends` with a later one, and `consul peering resume`.";
+            TermsEnded "terms.ended" Broken | Warning, "The peering has passed the end date in one cluster's terms, and is suspended.", "To continue it, the cluster that set the date runs `consul peering terms set -ends` with a later one, and `consul peering resume`.";
             TermsEnding "terms.ending" Warning, "The peering ends within 14 days.", "Calls stop then. To continue, the cluster that set the date changes it with `consul peering terms set -ends`.";
             TermsOverdue "terms.overdue" Warning, "The end date has passed, but the peering is not suspended yet, so calls still pass.", "The leader of the cluster that set the date suspends it. Run `consul doctor` there, and compare the clocks.";
-            TermsNotAllowed "terms.not-allowed" Broken | Warning, "The service is not on the importer's allow-list.", "Run `consul peering terms set` with `-import` for it, and for each service that is already on the list.";
+            TermsNotAllowed "terms.not-allowed" Broken | Warning, "The service is not on the importer's allow-list.", "Add it with `consul peering terms set -import-add`.";
             TermsNoGateway "terms.no-gateway" Broken, "Nothing is exported, because hidden instances and limits need a mesh gateway.", "Run a mesh gateway, or remove those terms.";
             TermsHidden "terms.hidden-instances" Broken | Warning, "The exporter hides the service's instances, so DNS has no address for it.", "Call it through the mesh, with a sidecar at both ends, or have the exporter stop hiding instances.";
             TunnelProxyUnreachable "tunnel.proxy-unreachable" Broken, "An outbound-only gateway gets no response from its HTTP proxy.", "Check that the proxy runs, and `HTTPS_PROXY` in the gateway's environment.";
@@ -433,7 +435,7 @@ macro_rules! table {
             TunnelTlsIntercepted "tunnel.tls-intercepted" Broken, "Something other than a mesh gateway answers the tunnel's TLS handshake.", "Exempt the peer's address from TLS inspection. Load balancers must pass TCP through.";
             TunnelIdentityRejected "tunnel.identity-rejected" Broken, "One gateway rejects the other's certificate.", "Check the clocks, and that the peering's stream is up, because it delivers new CA roots. If a cluster was rebuilt, peer again with a new token.";
             TunnelMissing "tunnel.missing" Broken, "No healthy mesh gateway holds a tunnel, so the outbound-only cluster cannot be called.", "Run `consul troubleshoot proxies`, and see the log of the outbound-only cluster's gateway.";
-            TunnelUnsupported "tunnel.unsupported" Broken, "The peer's servers, or this cluster's mesh gateways, do not support tunnels.", remedies::FOLLOW_DETAILS;
+            TunnelUnsupported "tunnel.unsupported" Broken, "The peer's servers, or this cluster's mesh gateways, do not support tunnels.", "Run Proconsul 0.5.0 or later in both clusters, with built-in mesh gateways.";
             TunnelDegraded "tunnel.degraded" Warning, "Some gateways have no tunnel, or tunnels keep failing.", "See each gateway's last error. Proxies and load balancers must keep idle connections for more than 10 s.";
             TunnelLinkFull "tunnel.link-full" Warning, "Transfers through the tunnels fill the link, so calls take longer.", "Add bandwidth, or run fewer large transfers. Upgrade a sending gateway of 0.5.0, whose calls wait behind its transfers.";
             TunnelOneWay "tunnel.one-way" Warning, "Services are exported to a peer that was established with `-one-way`.", "Remove the exports, or establish the peering again without `-one-way`.";
@@ -449,7 +451,7 @@ macro_rules! table {
             Setup "setup" Ok, "The host is a member and reaches its leader, or the cluster accepts its token.";
             SetupServersMissing "setup.servers-missing" Warning, "Fewer servers have joined than the cluster expects.", "Join the remaining servers.";
             SetupTokenUnused "setup.token-unused" Warning, "The host had already joined, so the new token's partition and services do not apply.", "To apply them, leave the cluster and join again.";
-            HostTokenRotation "host.token-rotation" Warning | Broken | Ok, "`consul cluster rotate-tokens` found a previous token that is still valid (broken), or a token that was not replaced (warning).", remedies::FOLLOW_DETAILS;
+            HostTokenRotation "host.token-rotation" Warning | Broken | Ok, "`consul cluster rotate-tokens` found a previous token that is still valid (broken), or a token that was not replaced (warning).", "Start that host's agent, and repeat `consul cluster rotate-tokens`.";
             SetupNotRemoved "setup.not-removed" Warning, "`cluster leave -force` could not tell the cluster.", "Run `consul cluster remove` on a server.";
             SetupFilesKept "setup.files-kept" Warning, "`cluster leave` has kept backups, a management token or files that it does not know.", "Delete them when you no longer need them.";
             SetupTokenKept "setup.token-kept" Warning, "A token of the service, such as one that was created by hand, is not the host's. Neither `connect uninstall`, `cluster leave` nor a removal of the host deletes it.", "Delete it if nothing else uses it.";
@@ -457,10 +459,15 @@ macro_rules! table {
             SetupServiceDeleted "setup.service-deleted" Warning, "`cluster leave` deletes a registration that no printed command recreates in full.", "After the next join, register it as before. For the host's mesh gateway, repeat `-gateway`.";
             SetupPeersLost "setup.peers-lost" Warning, "`cluster leave -force` on the last server deletes the peerings without telling the peers.", "Restore a backup, or run `consul peering delete` in each peer.";
             SetupUpstreamAbsent "setup.upstream-absent" Warning, "`-remove-upstream` names no upstream of the service. An earlier run may have removed it.", "Check the name.";
-            SetupGateway "setup.gateway" Warning, "There is a problem with the host's mesh gateway. For example, one is still registered, but the command no longer starts it.", remedies::FOLLOW_DETAILS;
+            SetupGateway "setup.gateway" Warning, "There is a problem with the host's mesh gateway. For example, one is still registered, but the command no longer starts it.", "Repeat `consul cluster init` or `join` with `-gateway`, or deregister the gateway.";
             SetupRestored "setup.restored" Ok, "The cluster has the data of the backup.";
             SetupBackupEmpty "setup.backup-empty" Warning, "The backup has no keys, services, config entries or peerings.", "Check that it is the right backup.";
-            SetupNotChecked "setup.not-checked" Unknown, "The final diagnosis could not be run, or ACLs may hide a registration from `connect uninstall`.", remedies::FIX_CAUSE;
+            SetupRemoved "setup.removed" Broken, "The host on which `consul doctor` runs was removed from its cluster.", "Run `consul cluster leave` on it, and join with a new token.";
+            SetupInvalid "setup.invalid" Broken, "This host's agent cannot start with its configuration.", "Correct the named setting, and repeat `consul cluster init` or `join`.";
+            SetupAddressLost "setup.address-lost" Broken, "This host no longer has its agent's `bind_addr`.", "Repeat `consul cluster init` or `join` with `-bind`.";
+            SetupDamaged "setup.damaged" Broken, "This server waits with [damaged Raft files](../operations/recovery.md#damaged-files).", "Start the other servers, so that they have a quorum.";
+            SetupAgentDown "setup.agent-down" Unknown, "This host's agent is stopped, or has not opened its HTTP port.", "Repeat `consul cluster init` or `join` to start it.";
+            SetupNotChecked "setup.not-checked" Unknown, "The final diagnosis could not be run, or ACLs may hide a registration from `connect uninstall`.", "Run `consul doctor`.";
             SetupNotReady "setup.not-ready" Broken, "A host that is already a member did not become ready. Its agent keeps trying.", "Repeat the command to check it again.";
         }
         "Removal" {
@@ -471,9 +478,9 @@ macro_rules! table {
             RemovalOlderProxies "removal.older-proxies" Warning, "Proxies of Consul, and of releases before 0.5.0, admit the host's certificates.", remedies::DENY_SERVICES;
             RemovalOlderPeers "removal.older-peers" Warning, "Peers that run Consul, or a release before 0.5.0, admit the host's certificates.", remedies::ASK_PEERS;
             RemovalNative "removal.native" Warning, "Native integrations admit the host's certificates.", remedies::DENY_SERVICES;
-            RemovalOlderCertificates "removal.older-certificates" Warning, "Certificates from before the upgrade name no host.", "If the host may be compromised, start with proxy-defaults and exported-services.";
-            RemovalNotDenied "removal.not-denied" Warning, "The node never joined with a token or ran proxies with tokens made by hand, the apply version is below 9, or 10,000 hosts are denied.", "If the host may be compromised, start with proxy-defaults and exported-services.";
-            RemovalGossipKey "removal.gossip-key" Warning | Ok, "The key is not replaced yet, or not on every agent.", remedies::FOLLOW_DETAILS;
+            RemovalOlderCertificates "removal.older-certificates" Warning, "Certificates from before the upgrade name no host.", remedies::DENY_SERVICES;
+            RemovalNotDenied "removal.not-denied" Warning, "The node never joined with a token or ran proxies with tokens made by hand, the apply version is below 9, or 10,000 hosts are denied.", remedies::DENY_SERVICES;
+            RemovalGossipKey "removal.gossip-key" Warning | Ok, "The key is not replaced yet, or not on every agent.", "Start the agents that are down, and check with `consul keyring -list` that only the new key remains.";
             RemovalServers "removal.servers" Warning, "A server is down or behind. Without a leader it serves its old data, also to the host.", "Start or repair them, or remove those that are gone for good.";
             RemovalJoinToken "removal.join-token" Warning, "A join token that the host has used has uses left.", "Revoke it, or wait until it expires. Revoking it does not affect the other hosts that have used it.";
             RemovalLogin "removal.login" Warning, "A token from `cluster login` on the removed server is still valid.", "To close it sooner, delete the token.";
@@ -497,13 +504,13 @@ macro_rules! table {
             MigrationLeaveOnTerminate "migration.leave-on-terminate" Broken, "A stopped server would leave, and so shrink Consul's quorum.", "Remove leave_on_terminate and restart it.";
             MigrationDevMode "migration.dev-mode" Broken, "A server in -dev mode has no data directory.", "Restore its snapshot into a new cluster instead.";
             MigrationPeeringDisabled "migration.peering-disabled" Broken, "The cluster has peerings, and Proconsul does not enable peering by default.", "Set peering { enabled = true } on every server.";
-            MigrationConfigInvalid "migration.config-invalid" Broken, "Proconsul would not start with these configuration files.", remedies::FIX_CAUSE;
+            MigrationConfigInvalid "migration.config-invalid" Broken, "Proconsul would not start with these configuration files.", "Correct the files until Proconsul's `consul validate` accepts them.";
             MigrationSettingUnsupported "migration.setting-unsupported" Broken, "The configuration uses features that Proconsul lacks. See [the unimplemented settings](compatibility.md#settings).", "Replace or remove these settings.";
             MigrationCertificate "migration.certificate" Broken | Unknown, "Proconsul would reject these certificates or keys. See [its rules](go-behavior.md#certificates-and-keys). Unknown if the command cannot read them; then run it on the server, as a user who may.", "Replace them while Consul runs.";
             MigrationRaftMounted "migration.raft-mounted" Broken, "The cutover renames the raft directory, which is on its own mount. Seen only if the command may read both.", "Mount that at data_dir instead.";
             MigrationDataLost "migration.data-lost" Broken, "The import would lose data. It would [skip records or replace the CA](cluster.md#restore-warnings).", "Change or delete it in Consul first.";
-            MigrationCaUnusable "migration.ca-unusable" Broken, "The CA's root has expired, or has a key that Proconsul cannot use, such as P-224.", "Rotate it.";
-            MigrationVaultFailed "migration.vault-failed" Broken, "The CA could not sign with Vault. See [clusters that use Vault](../mesh/ca.md#migrate-a-cluster-that-uses-vault).", "Fix the cause, or run the check with the server's user, VAULT_* and proxy variables.";
+            MigrationCaUnusable "migration.ca-unusable" Broken, "The CA's root has expired, or has a key that Proconsul cannot use, such as P-224.", "Rotate it with `consul connect ca set-config`.";
+            MigrationVaultFailed "migration.vault-failed" Broken, "The CA could not sign with Vault. See [clusters that use Vault](../mesh/ca.md#migrate-a-cluster-that-uses-vault).", "Unseal Vault and give the CA a valid token, or run the check with the server's user, VAULT_* and proxy variables.";
             MigrationChainInvalid "migration.chain-invalid" Broken, "Some discovery chains would not compile.", "Change their config entries.";
             MigrationPeerIntention "migration.peer-intention" Broken | Unknown, "Proconsul denies calls from peers that match no intention. Consul allows those to an exported mesh service by an implicit default. Unknown if the default policy cannot be read, which needs `agent:read`.", "Add one that allows or denies each of these.";
             MigrationProxyUnsupported "migration.proxy-unsupported" Broken, "Proxies that the servers configure would lose these settings, or close their listeners. These are Envoy JSON overrides and unsupported extensions, on server nodes or without an agent. Consul's client agents still apply them.", "Remove the settings.";
@@ -517,7 +524,7 @@ macro_rules! table {
             MigrationHealthUnknown "migration.health-unknown" Unknown, "The health of the servers was not checked.", "Grant `node:read` and `operator:read`.";
         }
         "Warnings" {
-            MigrationDataChanged "migration.data-changed" Warning, "Some data will behave differently after the import. This is any other warning of a restore, such as a reference to another datacenter.", remedies::REVIEW;
+            MigrationDataChanged "migration.data-changed" Warning, "Some data will behave differently after the import. This is any other warning of a restore, such as a reference to another datacenter.", "Change or delete this data in Consul if you rely on its behaviour.";
             MigrationServerService "migration.server-service" Warning, "Services on server nodes are unavailable or unchecked until the cutover.", "Move them to client agents.";
             MigrationServerSession "migration.server-session" Warning, "Sessions on server nodes can end, and release their locks, when those restart.", "Move their holders to client agents.";
             MigrationVaultEnvironment "migration.vault-environment" Warning, "Vault was reached with these variables.", "Keep those that Consul's servers have.";
@@ -531,15 +538,15 @@ macro_rules! table {
             MigrationSettingWarning "migration.setting-warning" Warning, "Proconsul will warn about these settings. They are deprecated, or tuning that has no effect.", remedies::FIX_SETTING;
             MigrationUnprotected "migration.unprotected" Warning, "Any host that reaches the gossip and RPC ports can pose as a server, obtain your token and take over the standbys.", "Set encrypt, or verify_incoming and verify_server_hostname, or restrict those ports.";
             MigrationAdmission "migration.admission" Warning, "With ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join.", "Run `consul operator raft approve-peer` when a server waits.";
-            MigrationPeerIntentionPartial "migration.peer-intention-partial" Warning, "Calls from these peers will be denied unless an intention names the caller and matches the request. See [the restrictions](differences.md#restrictions).", remedies::REVIEW;
+            MigrationPeerIntentionPartial "migration.peer-intention-partial" Warning, "Calls from these peers will be denied unless an intention names the caller and matches the request. See [the restrictions](differences.md#restrictions).", "Add an intention for each caller and request that is wanted.";
             MigrationIntentionPrecedence "migration.intention-precedence" Warning, "Consul's Envoy admits these calls, although a denial for the destination takes precedence.", "Add an intention for each that is wanted.";
-            MigrationJwtEnforced "migration.jwt-enforced" Warning, "Calls to these services will be denied wherever Consul ignores their JWT rules: under a default policy of allow, over TCP, and behind terminating gateways.", remedies::REVIEW;
+            MigrationJwtEnforced "migration.jwt-enforced" Warning, "Calls to these services will be denied wherever Consul ignores their JWT rules: under a default policy of allow, over TCP, and behind terminating gateways.", "Have the callers send a valid JWT over HTTP, or remove those rules.";
             MigrationGatewayPermission "migration.gateway-permission" Warning, "A mesh gateway that registers again is used only if its token has a mesh permission.", "Make sure that these have mesh:write.";
             MigrationNameSpelling "migration.name-spelling" Warning, "These services differ only in letter case, and a write will need permission on each spelling.", "Use one.";
             MigrationForwardedHeaders "migration.forwarded-headers" Warning, "These gateways will append to x-forwarded-for and overwrite x-forwarded-proto. See [the client's address](../mesh/edge-gateways.md#tell-backends-the-clients-address).", "Behind a load balancer, set envoy_gateway_xff_num_trusted_hops.";
             MigrationOldEnvoy "migration.old-envoy" Warning, "Proxies on these nodes may run an Envoy older than 1.26, which needs -envoy-version with `consul connect envoy -bootstrap` and lacks some features. Consul 1.18 and earlier accept such an [older Envoy](../mesh/envoy.md#older-envoys), and do not record its version.", "Check `envoy --version`, and see the manual's page on Envoy.";
             MigrationProxyNeedsConsul "migration.proxy-needs-consul" Warning, "These proxy settings work only on Consul's client agents.", "Remove them before replacing those.";
-            MigrationRollbackPartial "migration.rollback-partial" Warning, "A rollback would need -omit-unsupported, and leave out this data.", remedies::REVIEW;
+            MigrationRollbackPartial "migration.rollback-partial" Warning, "A rollback would need -omit-unsupported, and leave out this data.", "Save this data with `consul snapshot save` before a rollback.";
         }
     } };
 }

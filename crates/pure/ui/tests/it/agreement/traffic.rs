@@ -39,7 +39,7 @@ fn both_clusters_agree_on_calls_that_reach_the_destination() {
         (Other, 100, 0, 0, Broken),
         (RequestTimeout, 2, 0, 0, Warning),
         (RequestTimeout, 100, 0, 0, Broken),
-        (RequestTimeout, 100, 0, 30, Unknown),
+        (RequestTimeout, 100, 0, 30, Warning),
         (RequestTimeout, 100, 0, 60, Status::Ok),
         (Application, 20, 0, 0, Warning),
         (Application, 100, 0, 0, Broken),
@@ -68,6 +68,14 @@ fn both_let_the_calls_overrule_the_peers_prediction() {
     assert_eq!(at_importer(&denying, flow(Outbound, ends, &[])), [Unknown; 2]);
     let earlier = Flow { last_call_age: Duration::from_secs(15), ..flow(Outbound, ends, &[]) };
     assert_eq!(at_importer(&denying, earlier), [Broken; 2]);
+}
+
+#[test]
+fn denied_calls_of_a_peer_are_a_warning_in_the_topology() {
+    let mut sample = cluster(|it| it.write_config_entry(&intention("deny")));
+    let failures = [(model::mesh::traffic::Reason::Denied, 100)];
+    sample.flows.insert("first".to_owned(), vec![flow(Inbound, ["ams1/app", "db"], &failures)]);
+    assert_eq!(topology(&sample, INBOUND, false), Warning);
 }
 
 #[test]

@@ -133,8 +133,8 @@ impl Join {
             }
             let summary = "this host had already joined, so the new token was not used and its \
                            partition and services do not apply";
-            let detail = "To apply them, run `consul cluster leave` here, and join again.";
-            setup.outcome.finding(Finding::new(Code::SetupTokenUnused, summary).detail(detail));
+            let remedy = "To apply them, run `consul cluster leave` here, and join again.";
+            setup.outcome.finding(Finding::new(Code::SetupTokenUnused, summary).fix(remedy));
             let command = format!("{} SERVICE -port PORT -join-token TOKEN", install(setup));
             setup.outcome.next("To only add one of its services, run", command);
         }

@@ -160,9 +160,9 @@ impl LocalAgent {
         let summary = format!("{self} is a member of {datacenter}, and reaches its leader");
         let finding = Finding::new(Code::Setup, summary);
         Ok(if self.is_server && !voters.contains(&self.rpc.to_string()) {
-            finding.detail("It is a non-voter until it has been healthy for 10 s, by default.")
+            finding.evidence("It is a non-voter until it has been healthy for 10 s, by default.")
         } else if !self.is_server && voters.len() < 3 {
-            finding.detail(
+            finding.evidence(
                 "With fewer than three voters, the cluster tolerates no server failure. A server \
                  that has just joined becomes a voter after 10 s, by default.",
             )
@@ -199,7 +199,7 @@ pub(super) async fn missing_servers(
     let joined = servers.context("Error listing the servers")?.len();
     let summary = format!("{joined} of {expected} servers joined so far");
     let finding = Finding::new(Code::SetupServersMissing, summary)
-        .detail("A cluster needs three voters to tolerate the loss of a server.");
+        .evidence("A cluster needs three voters to tolerate the loss of a server.");
     Ok((joined < expected as usize).then_some(finding))
 }
 

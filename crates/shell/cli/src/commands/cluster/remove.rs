@@ -157,7 +157,7 @@ async fn await_confirmations(
                     "It is unknown whether proxies, peers and members refuse {node}: {error}"
                 );
                 let remedy = "The removal proceeds. Repeat this command on a server.";
-                return vec![Finding::new(Code::RemovalNotChecked, summary).detail(remedy)];
+                return vec![Finding::new(Code::RemovalNotChecked, summary).fix(remedy)];
             }
             Err(_) => {}
         }
@@ -257,7 +257,10 @@ async fn report_rotation(
         "If a server was removed, keep it stopped, because it may be able to rejoin.".to_owned()
     };
     out.finding(
-        Finding::new(Code::AgentCaRotation, summary).with_status(Status::Broken).detail(risk),
+        Finding::new(Code::AgentCaRotation, summary)
+            .with_status(Status::Broken)
+            .effect(risk)
+            .fix("Start or remove the servers that have not confirmed it."),
     );
     status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
     Ok(())

@@ -88,7 +88,7 @@ impl Backup {
     fn step(&self, out: &mut Outcome, is_needed: bool) -> bool {
         if self.is_empty {
             let summary = "the backup has no keys, services, config entries or peerings";
-            out.finding(Finding::new(Code::SetupBackupEmpty, summary).detail(
+            out.finding(Finding::new(Code::SetupBackupEmpty, summary).fix(
                 "A cluster saves its first backup when it is created. Use a later one if you have \
                  it; `consul snapshot restore FILE` replaces the data of a running cluster.",
             ));
@@ -120,7 +120,7 @@ impl Backup {
         if self.step(out, body.trim_end() != ALREADY_RESTORED_NOTICE) {
             let finding =
                 Finding::new(Code::SetupRestored, "The cluster has the data of the backup");
-            out.finding(body.lines().fold(finding, Finding::detail));
+            out.finding(body.lines().fold(finding, Finding::evidence));
         }
         for command in &self.peering_commands {
             let summary = "If the servers' addresses have changed, run consul peering establish \

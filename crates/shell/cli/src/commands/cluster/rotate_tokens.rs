@@ -72,21 +72,21 @@ impl Subcommand for RotateTokens {
         let RotationStatus { pending, unchanged } = wait(&client, &path, timeout).await?;
         if pending.is_empty() {
             out.step(true, "Delete the previous tokens");
-            out.finding(Finding::new(Code::HostTokenRotation, format!("{node} uses its new tokens")).with_status(Status::Ok).detail(format!(
+            out.finding(Finding::new(Code::HostTokenRotation, format!("{node} uses its new tokens")).with_status(Status::Ok).evidence(format!(
                 "The certificates that the previous tokens obtained stay valid until they expire. To \
                  end those too, run `consul cluster remove -partition PARTITION {node}` and join \
                  the host again."
             )));
         } else {
             let summary = format!("The previous tokens are still valid: {}", list(&pending));
-            out.finding(Finding::new(Code::HostTokenRotation, summary).with_status(Status::Broken).detail(format!(
+            out.finding(Finding::new(Code::HostTokenRotation, summary).with_status(Status::Broken).fix(format!(
                 "The agent of {node} finishes the rotation when it runs this release, and no Envoy \
                  there uses a previous token. Its log gives the cause."
             )));
         }
         if !unchanged.is_empty() {
             let summary = format!("These tokens were not replaced: {}", list(&unchanged));
-            out.finding(Finding::new(Code::HostTokenRotation, summary).detail(
+            out.finding(Finding::new(Code::HostTokenRotation, summary).fix(
                 "A running agent replaces the tokens that it holds itself. It holds that of a \
                  service after `consul connect install`.",
             ));

@@ -400,7 +400,7 @@ impl Setup {
             // running, because the other servers may need it to elect a leader.
             Err(failure) if self.record.is_complete => {
                 let finding = Finding::new(Code::SetupNotReady, failure.to_string());
-                self.outcome.finding(finding.detail(
+                self.outcome.finding(finding.fix(
                     "A running agent keeps trying. Repeating this command, also in another \
                      terminal, checks it again and starts its gateway, if any.",
                 ));

@@ -144,6 +144,11 @@ impl Subcommand for Envoy {
                 call.environment.variable(name).unwrap_or_default().clone_into(flag);
             }
         }
+        // `-bootstrap` would print a secret that the user has not asked for.
+        if !self.bootstrap {
+            self.http
+                .default_to_sidecar_token(call.environment, [&self.proxy_id, &self.sidecar_for]);
+        }
         let (bootstrap, binary) = Box::pin(self.prepare(call)).await?;
         let json = bootstrap.render(&call.environment.variables);
         let json = format!("{:#}", json.context("Invalid Envoy bootstrap settings")?);

@@ -315,10 +315,9 @@ impl Gateway {
         match ids.as_slice() {
             [id] => Ok((*id).to_owned()),
             [] => {
-                let cause = explain_absence(client).await;
-                Err(Failure::new(format!(
-                    "No {kind} services registered with this agent; add -register{cause}"
-                )))
+                let missing =
+                    format!("No {kind} services registered with this agent; add -register");
+                Err(Failure::new(explain_absence(client, missing).await))
             }
             several => Err(Failure::new(format!(
                 "More than one {kind} is registered with this agent; set -proxy-id to one of: {}",

@@ -138,7 +138,7 @@ impl HostGateway {
         if started.has_earlier_proxy {
             let summary = "The running gateway still has its earlier proxy settings";
             let remedy = "Press Ctrl-C where it runs, and repeat the command.";
-            outcome.finding(Finding::new(Code::SetupGateway, summary).detail(remedy));
+            outcome.finding(Finding::new(Code::SetupGateway, summary).fix(remedy));
         }
         for warning in started.warnings {
             outcome.finding(Finding::new(Code::SetupGateway, warning));
@@ -150,7 +150,7 @@ impl HostGateway {
         let services: Value = client.get("/v1/agent/services").fetch().await.ok()?;
         services.get(GATEWAY_SERVICE)?;
         let summary = "a mesh gateway is still registered here, but this command does not start it";
-        Some(Finding::new(Code::SetupGateway, summary).detail(
+        Some(Finding::new(Code::SetupGateway, summary).fix(
             "Peers may depend on it. Add -gateway ADDRESS, or remove it as docs/peering/gateways.md \
              describes.",
         ))

@@ -85,23 +85,24 @@ pub(super) async fn local_services(
     Ok(services.into_values().filter(|service| service.kind == *kind).collect())
 }
 
-/// Returns a second line for the error about a missing registration, if ACLs or an outage may hide
-/// it.
-pub(super) async fn explain_absence(client: &Client) -> String {
-    let Ok(response) = client.get("/v1/agent/services").send_ok().await else {
-        return String::new();
-    };
-    if let Some(notice) = client.acl_notice(&response) {
-        return format!("\n{notice}");
-    }
+/// Returns the error about a registration that was not found: `missing`, unless an outage hides it.
+pub(super) async fn explain_absence(client: &Client, missing: String) -> String {
+    let Ok(response) = client.get("/v1/agent/services").send_ok().await else { return missing };
     // An agent that cannot resolve the token hides every service, and does not say so.
     let may_be_unresolved = client.has_token()
+        && client.acl_notice(&response).is_none()
         && response.header("x-consul-default-acl-policy") == Some("deny")
         && response.json::<Map<String, Value>>().is_ok_and(|services| services.is_empty());
     if may_be_unresolved && let Err(error) = client.get("/v1/acl/token/self").send_ok().await {
-        return format!("\nIt may be hidden, because the agent cannot verify the token: {error}");
+        return format!(
+            "Registrations are hidden, because the agent cannot verify the token: {error}\n\
+             Repeat the command once the agent reaches a server; `consul doctor` checks that."
+        );
     }
-    String::new()
+    match client.acl_notice(&response) {
+        Some(notice) => format!("{missing}\n{notice}"),
+        None => missing,
+    }
 }
 
 /// Returns the service ID of the sidecar proxy for `instance`. Fails unless exactly one such
@@ -119,10 +120,9 @@ pub(crate) async fn find_sidecar(client: &Client, instance: &str) -> Result<Stri
     match ids.as_slice() {
         [id] => Ok((*id).to_owned()),
         [] => {
-            let cause = explain_absence(client).await;
-            Err(Failure::new(format!(
-                "{context}: No sidecar proxy registered for {instance}{cause}"
-            )))
+            let missing = format!("No sidecar proxy registered for {instance}");
+            let cause = explain_absence(client, missing).await;
+            Err(Failure::new(format!("{context}: {cause}")))
         }
         several => Err(Failure::new(format!(
             "{context}: More than one sidecar proxy registered for {instance}.\n    \

@@ -169,13 +169,14 @@ impl Subcommand for Proxy {
         set.switch(&mut self.log_json, "log-json", "Write logs as JSON.");
     }
 
-    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+    async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let flag_or_env = |input: &str, name| match input {
             "" => call.environment.variable(name).unwrap_or_default().to_owned(),
             input => input.to_owned(),
         };
         let proxy_id = flag_or_env(&self.proxy_id, "CONNECT_PROXY_ID");
         let sidecar_for = flag_or_env(&self.sidecar_for, "CONNECT_SIDECAR_FOR");
+        self.http.default_to_sidecar_token(call.environment, [&proxy_id, &sidecar_for]);
         let name =
             GatewayName { service: &self.service, proxy_id: &proxy_id, register: self.register };
         let gateway = self.gateway.resolve(name, call)?;

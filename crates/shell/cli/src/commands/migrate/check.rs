@@ -236,9 +236,9 @@ fn build_config(files: &[ConfigFile]) -> Result<(AgentConfig, Vec<Warning>), Str
 /// Formats the findings, followed by their numbers and the estimate.
 pub(super) fn format(readiness: &Readiness) -> String {
     let mut findings = readiness.findings.clone();
-    for finding in findings.iter_mut().filter(|finding| finding.details.len() > MAX_DETAILS) {
-        let more = finding.details.split_off(MAX_DETAILS).len();
-        finding.details.push(format!("and {more} more; see `consul migrate check -format=json`"));
+    for finding in findings.iter_mut().filter(|finding| finding.evidence.len() > MAX_DETAILS) {
+        let more = finding.evidence.split_off(MAX_DETAILS).len();
+        finding.evidence.push(format!("and {more} more; see `consul migrate check -format=json`"));
     }
     let [blockers, unknown, warnings] = [Status::Broken, Status::Unknown, Status::Warning]
         .map(|status| findings.iter().filter(|finding| finding.status == status).count());

@@ -98,7 +98,7 @@ impl Proxies {
         } else if may_hide {
             let summary = "ACLs may hide proxies, which a request without a token is not told";
             let advice = format!("Use a token with {PERMISSIONS}.");
-            Some(Finding::new(Code::ProxyUnreadable, summary).detail(advice))
+            Some(Finding::new(Code::ProxyUnreadable, summary).fix(advice))
         } else if is_empty && !self.service.is_empty() {
             let summary = format!("no sidecar or gateway is registered for {}", self.service);
             Some(Finding::new(Code::ProxyMissing, summary))

@@ -115,12 +115,16 @@ async fn check_envoy(
         Ok(status) if !(is_disconnected && status.connected) => local_findings(id, status, now()),
         Err(reason) if !is_disconnected => {
             let summary = "The agent could not confirm that the configuration is current";
-            vec![Finding::new(Code::ProxyUnreadable, summary).detail(reason)]
+            vec![
+                Finding::new(Code::ProxyUnreadable, summary)
+                    .evidence(reason)
+                    .fix("Check that the agent runs, and that the token may read the proxy"),
+            ]
         }
         _ => {
             let summary = "Envoy is not connected to its agent, so it gets no updates";
             let advice = "Check that the agent runs, and see Envoy's log";
-            vec![Finding::new(Code::ProxyDisconnected, summary).detail(advice)]
+            vec![Finding::new(Code::ProxyDisconnected, summary).fix(advice)]
         }
     });
     findings.extend(upstreams::validate(&listed, upstream));
@@ -136,8 +140,7 @@ fn rejections(count: u64, status: Option<&ProxyStatus>) -> Finding {
             Code::Rejections,
             format!("{summary}, and has since accepted a complete one"),
         ),
-        _ => Finding::new(Code::RejectionsCounted, summary)
-            .detail("`consul troubleshoot proxies` and the agent's log give the reason"),
+        _ => Finding::new(Code::RejectionsCounted, summary),
     }
 }
 
@@ -181,7 +184,9 @@ fn format_validation(findings: &[Finding]) -> Vec<String> {
             Status::Unknown => '?',
         };
         lines.push(format!(" {mark} {}", finding.summary));
-        lines.extend(finding.explanation().iter().map(|detail| format!("  -> {detail}")));
+        let details = finding.details().into_iter().chain(finding.remedy.instruction());
+        lines.extend(details.map(|detail| format!("  -> {detail}")));
+        lines.extend(finding.remedy.commands().iter().map(|command| format!("       {command}")));
     }
     if !findings.iter().any(Finding::is_broken) {
         lines.push("  These checks do not cover intentions or the destination:".to_owned());
@@ -206,7 +211,7 @@ mod tests {
     #[test]
     fn marks_each_finding_like_consul() {
         let findings =
-            [Finding::new(Code::Listener, "a"), Finding::new(Code::RouteMissing, "b").detail("c")];
+            [Finding::new(Code::Listener, "a"), Finding::new(Code::RouteMissing, "b").fix("c")];
         assert_eq!(format_validation(&findings), ["==> Validation", " ✓ a", " ! b", "  -> c"]);
     }
 }

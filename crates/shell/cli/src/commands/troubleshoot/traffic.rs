@@ -1,7 +1,7 @@
 //! `consul troubleshoot traffic`.
 
 use model::FullName;
-use troubleshoot::commands::trace_command;
+use troubleshoot::commands::Command;
 use troubleshoot::pairs::{PairTraffic, TrafficList};
 use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
@@ -95,7 +95,7 @@ impl Traffic {
             let summary = format!("ACLs may hide calls outside the token's namespace, {own}");
             *hidden = Finding::new(Code::Traffic, summary)
                 .with_status(Status::Warning)
-                .detail("The token of the partition's administrator lists them.");
+                .fix("Use the token of the partition's administrator.");
         }
         let failing = list.pairs.iter().filter(|it| it.status != Status::Ok).take(MAX_DESCRIBED);
         let problems: Vec<_> = failing.map(Self::describe).chain(omissions.clone()).collect();
@@ -125,11 +125,15 @@ impl Traffic {
     fn describe(pair: &PairTraffic) -> Finding {
         let names = [&pair.source, &pair.destination].map(|it| it.as_deref().unwrap_or(UNKNOWN));
         let finding = pair.to_finding();
-        if pair.source.is_none() || pair.destination.is_none() {
+        // A known cause has its own remedy.
+        let has_remedy = !finding.remedy.commands().is_empty() || !finding.remedy.peer.is_empty();
+        if has_remedy || pair.source.is_none() || pair.destination.is_none() {
             return finding;
         }
         let [Ok(source), Ok(destination)] = names.map(FullName::parse) else { return finding };
-        finding.detail(format!("To test each hop: {}", trace_command(source, destination)))
+        let is_general = finding.code == Code::Traffic && finding.remedy.text.is_empty();
+        let advice = finding.advice().filter(|_| !is_general).unwrap_or_default();
+        finding.fix(advice).command(Command::trace(source, destination))
     }
 }
 
@@ -149,18 +153,15 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
     let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
     let is_filtered = response.header("x-consul-results-filtered-by-acls").is_some();
     if (may_hide || is_filtered) && !list.namespace_complete {
-        findings.push(
-            Finding::new(Code::ProxyUnreadable, "ACLs may hide some calls").detail(
-                "Use a token with service:read on the services and proxies, and node:read.",
-            ),
-        );
+        findings.push(Finding::new(Code::ProxyUnreadable, "ACLs may hide some calls"));
     }
     let TrafficList { proxies, proxies_not_reporting: silent, omitted_pairs, .. } = list;
     if *silent > 0 {
         let summary = format!("{silent} of {proxies} proxies do not report all of their calls");
-        findings.push(Finding::new(Code::ProxyUnreported, summary).detail(
+        findings
+            .push(Finding::new(Code::ProxyUnreported, summary).command(Command::Proxies).evidence(
             "They are stopped, were started by an earlier release, have report_traffic = false, or \
-             exceed a limit. See `consul troubleshoot proxies`.",
+             exceed a limit.",
         ));
     }
     if *omitted_pairs > 0 {

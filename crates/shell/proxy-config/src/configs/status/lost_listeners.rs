@@ -152,10 +152,9 @@ impl Listeners {
                 format!("It now listens for {destination} at {}, and gets no calls.", it.address)
             });
             let summary = format!("{proxy} had calls to {destination} until {lost}");
-            Some(Finding::new(Code::UpstreamRemoved, summary).detail(effect).details(moved))
+            Some(Finding::new(Code::UpstreamRemoved, summary).effect(effect).evidence_lines(moved))
         };
-        let mut findings: Vec<Finding> =
-            self.losses.iter().filter_map(describe).map(Finding::with_remedy).collect();
+        let mut findings: Vec<Finding> = self.losses.iter().filter_map(describe).collect();
         findings.dedup_by(|a, b| a.summary == b.summary);
         findings
     }

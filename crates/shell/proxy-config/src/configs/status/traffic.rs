@@ -8,7 +8,7 @@ use mesh::{
 };
 use model::mesh::{
     proxy_status::ReportGap,
-    traffic::{Direction, Flow, Traffic},
+    traffic::{Direction, Flow, Traffic, WINDOW},
 };
 use tokio::time::Instant;
 
@@ -45,6 +45,8 @@ impl Record {
             traffic.is_truncated = true;
         }
         let is_reporting = stream.is_some() && !is_overdue;
+        // A proxy that has stopped makes no call that could resolve its earlier failures.
+        traffic.flows.retain(|flow| is_reporting || flow.last_call_age < WINDOW);
         (is_reporting || !traffic.flows.is_empty()).then_some(traffic)
     }
 }

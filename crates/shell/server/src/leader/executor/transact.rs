@@ -124,9 +124,10 @@ impl Executor {
         }
         let command = Command::Txn(operations);
         let command = self.as_unverified(caller, &command).map_or(command, |it| *it);
+        let accessor = self.acl.accessor_for(caller, &command);
         match self
             .replica
-            .commit_attempt(submission.id, submission.repeated_after(), &command)
+            .commit_attempt(submission.id, submission.repeated_after(), &command, accessor)
             .await
         {
             Ok(Accepted::Results(results)) => {

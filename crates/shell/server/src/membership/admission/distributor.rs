@@ -14,7 +14,10 @@ use raft::{ClusterId, OpenError, ServerInfo, rt};
 use rpc::{CallError, Nonce, RejectionKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use throttle::KeyedLogThrottle;
-use troubleshoot::report::{Code, Finding};
+use troubleshoot::{
+    commands::Command,
+    report::{Code, Finding},
+};
 
 use super::{
     credentials::Challenge,
@@ -187,8 +190,9 @@ impl ServerAdmission {
                 Code::AdmissionWaiting,
                 format!("server {name:?} at {address} waits for approval"),
             )
-            .detail(format!("{cause} Approval gives it all data, including tokens."))
-            .command(approval_command(*address))
+            .evidence(cause)
+            .fix("Approve it only if it is yours. Approval gives it all data, including tokens.")
+            .command(Command::ApproveServer { address: &address.to_string() })
         };
         self.waiting.lock().iter().take(MAX_LISTED_SERVERS).map(waiting).collect()
     }
@@ -218,10 +222,10 @@ impl ServerAdmission {
         if !causes.is_empty() {
             let summary = "a host without a credential can act as a server, which bypasses ACLs";
             let finding = Finding::new(Code::AdmissionOff, summary);
-            findings.push(causes.into_iter().fold(finding, Finding::detail));
+            findings.push(finding.fix(causes.join(" ")));
         } else if !options.links.gossip.keys().is_empty() {
             let summary = "the gossip key admits a server, and client agents hold that key too";
-            findings.push(Finding::new(Code::AdmissionGossipKey, summary).detail(
+            findings.push(Finding::new(Code::AdmissionGossipKey, summary).fix(
                 "Set verify_incoming, verify_outgoing and verify_server_hostname in \
                  tls.internal_rpc, so that only a server certificate is proof.",
             ));

@@ -219,7 +219,7 @@ impl Holder {
 }
 
 pub(super) fn approval_command(address: SocketAddr) -> String {
-    format!("consul operator raft approve-peer -address={address}")
+    troubleshoot::commands::Command::ApproveServer { address: &address.to_string() }.to_string()
 }
 
 pub(super) fn remedy(address: SocketAddr) -> String {

@@ -1,23 +1,34 @@
 //! Diagnoses peerings: dials those without a stream, probes those with one, and evaluates the
 //! results.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{BoxFuture, join_all, join3};
 use model::{
-    PeerName, Str, Tenancy,
+    NodeName, PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     member::MemberStatus,
     peering::{Diagnosis, Finding, StoredPeering, Verdict},
 };
+use parking_lot::Mutex;
+use raft::rt::{
+    self, Instant,
+    channel::{Mutex as AsyncMutex, Semaphore},
+};
 use serde::{Deserialize, Serialize};
 use state::{Store, query};
-use troubleshoot::destination::ExportDials;
+use troubleshoot::changes::Requester;
+use troubleshoot::destination::{ExportDials, Reachability};
 use troubleshoot::peerings::{
-    ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_group, diagnose_unknown_peer,
-    inquiries,
+    ConnectionProbe, DiagnosisInput, Observations, Overview, diagnose, diagnose_group,
+    diagnose_unknown_peer, inquiries,
 };
-use troubleshoot::report::{Code, Status};
+use troubleshoot::report::{Code, Group, Status};
 
 use crate::{
     Identity, RpcError,
@@ -31,8 +42,10 @@ use crate::{
     },
 };
 
-/// Maximum number of peerings diagnosed concurrently.
-const MAX_CONCURRENT_PROBES: usize = 32;
+/// Maximum number of imported endpoints that one request dials at a time.
+const MAX_IMPORT_DIALS: usize = 512;
+/// Maximum number of sets of exports that one request has the mesh gateways dial at a time.
+const MAX_EXPORT_DIALS: usize = 4;
 /// Maximum age of a peer's reply that a diagnosis reuses. Reuse keeps a polled diagnosis from using
 /// up the peer's rate limit, which traces need too.
 const MAX_REPLY_AGE: Duration = Duration::from_secs(2);
@@ -57,9 +70,22 @@ pub struct DiagnosePeerings {
     /// `true` on behalf of a joined host, which may have chosen the addresses of exported proxies.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_export_dials: bool,
+    /// Time after which a peering whose probes have not ended is left out of the result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_limit_ms: Option<u32>,
+    /// The permissions with which changes are listed. Only the leader sets them.
+    #[serde(skip)]
+    pub requester: Option<Requester>,
 }
 
 impl DiagnosePeerings {
+    /// Lists the changes that `caller` may read, except in a survey for `consul doctor`, which an
+    /// agent may request on behalf of a token with fewer permissions.
+    pub(crate) fn list_changes_for(&mut self, caller: &Identity) {
+        let is_direct = !self.skips_export_dials && self.time_limit_ms.is_none();
+        self.requester = is_direct.then(|| Requester(caller.authorizer().cloned()));
+    }
+
     /// Returns the request that a joined host of the partition may make without the required
     /// permissions, or `None` for any other caller.
     pub(crate) fn for_host(self, caller: &Identity) -> Option<Self> {
@@ -75,7 +101,40 @@ impl DiagnosePeerings {
     pub(crate) fn reduce_for_host(diagnosis: &mut Diagnosis) {
         let status = troubleshoot::peerings::status(diagnosis);
         let is_connected = matches!(diagnosis.verdict, Verdict::Ok | Verdict::Impaired);
-        if is_connected && troubleshoot::peerings::finding(diagnosis).is_none() {
+        let fault = troubleshoot::peerings::finding(diagnosis);
+        if diagnosis.verdict == Verdict::Missing {
+            "there is no such peering".clone_into(&mut diagnosis.summary);
+            diagnosis.details.clear();
+            diagnosis.steps.clear();
+            diagnosis.findings =
+                vec![Finding::ExportedToUnknownPeer { exported: Vec::new(), suggestion: None }];
+        } else if !is_connected {
+            diagnosis.findings.retain(|it| !matches!(it, Finding::CallsFailed { .. }));
+            // Remove the lines that list the imports which are still served.
+            if let Some(first) = diagnosis.imported.first() {
+                let starts = [',', '.'].map(|end| format!(": {}{end}", first.name));
+                diagnosis.details.retain(|line| !starts.iter().any(|it| line.contains(it)));
+            }
+        } else if let Some(fault) = fault {
+            // The text of all findings is merged, so it is kept or replaced as a whole.
+            if !diagnosis.findings.iter().all(names_no_service) {
+                let code = fault.code.as_str();
+                let own = diagnosis.findings.iter().find_map(|it| match it {
+                    Finding::Coded { code: other, reason, .. } if &**other == code => {
+                        names_no_service(it).then(|| reason.clone())
+                    }
+                    _ => None,
+                });
+                let reason = own.unwrap_or_else(|| {
+                    format!("it has the finding {code}, whose details need an operator's token")
+                });
+                diagnosis.summary.clone_from(&reason);
+                diagnosis.details = vec![fault.code.advice()];
+                diagnosis.steps.clear();
+                let is_broken = fault.is_broken();
+                diagnosis.findings = vec![Finding::Coded { code: code.into(), reason, is_broken }];
+            }
+        } else {
             diagnosis.details.clear();
             diagnosis.steps.clear();
             diagnosis.findings.clear();
@@ -108,6 +167,29 @@ impl DiagnosePeerings {
     }
 }
 
+/// Returns `true` if neither a connected peering's finding nor its text can name a service.
+fn names_no_service(finding: &Finding) -> bool {
+    if matches!(finding, Finding::CallsFailed { .. }) {
+        return false;
+    }
+    match troubleshoot::peerings::code(finding) {
+        Code::ServerCannotWrite
+        | Code::DestinationCannotWrite
+        | Code::DnsToken
+        | Code::PeeringGatewayBypassed
+        | Code::PeeringSharedSecret
+        | Code::PeeringSharedCa
+        | Code::PeeringQuotaNearlyFull
+        | Code::PeeringThrottled
+        | Code::TermsSuspended
+        | Code::TermsEnded
+        | Code::TermsEnding
+        | Code::TermsOverdue => true,
+        Code::TunnelConsulAgent => false,
+        code => code.group() == Group::Tunnel,
+    }
+}
+
 /// Diagnoses peerings, and also reports peer names that services are exported to but that have no
 /// peering. A request for a specific name always gets a diagnosis, even if the peering does not
 /// exist. `group:NAME` gets a summary of its members.
@@ -131,15 +213,11 @@ pub(crate) async fn diagnose_peerings(
             &params.partition,
             &params.name,
         );
-        rows.retain(|row| named.iter().any(|name| row.peering.name.matches(name)));
+        let named: BTreeSet<PeerName> = named.iter().map(<PeerName>::folded).collect();
+        rows.retain(|row| named.contains(&row.peering.name.folded()));
         unknown_peers = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
     }
-    let mut diagnoses = Vec::new();
-    for batch in rows.chunks(MAX_CONCURRENT_PROBES) {
-        diagnoses.extend(
-            join_all(batch.iter().map(|row| diagnose_peering(peerings, &params, row))).await,
-        );
-    }
+    let mut diagnoses = diagnose_all(peerings, &params, &rows).await;
     if model::peering::referenced_group(&params.name).is_some() {
         return Ok(vec![diagnose_group(&params.partition, params.name.as_shared(), diagnoses)]);
     }
@@ -164,90 +242,168 @@ fn unknown_consumer_peers(
     let rows = peerings.replica.store().query(&query);
     let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
     let groups = troubleshoot::groups::without_members(&peerings.replica.store(), partition);
+    let names: BTreeSet<PeerName> = names.iter().cloned().collect();
     peers.filter(|peer| !names.contains(peer)).chain(groups).collect()
 }
 
-async fn diagnose_peering(
+/// Probes all peerings at once, and then evaluates them against one version of the store.
+async fn diagnose_all(
     peerings: &PeeringManager,
     params: &DiagnosePeerings,
-    row: &Arc<StoredPeering>,
-) -> Diagnosis {
-    let probe = probe_connection(peerings, row).await;
-    let (dials, (), unreachable_exports) = match probe {
-        ConnectionProbe::Responsive => {
-            join3(
-                dial_imports(&peerings.replica, row),
-                ask_peer(peerings, row),
-                dial_exports(peerings, params, row),
-            )
-            .await
-        }
-        _ => (Vec::new(), (), None),
+    rows: &[Arc<StoredPeering>],
+) -> Vec<Diagnosis> {
+    let options = peerings.replica.options();
+    let leader = peerings.leader_view();
+    let partition = &params.partition;
+    let probes = Probes {
+        peerings,
+        params,
+        deadline: params.time_limit_ms.map(|it| rt::now() + Duration::from_millis(it.into())),
+        overview: Overview::read(
+            &peerings.replica.store(),
+            &*leader,
+            partition,
+            &options.datacenter,
+        ),
+        import_permits: Semaphore::new(MAX_IMPORT_DIALS),
+        export_permits: Semaphore::new(MAX_EXPORT_DIALS),
+        export_results: Mutex::default(),
     };
-    let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
-    let takeovers = peerings.streams.takeovers(&row.peering.id);
-    let competing_dialers = takeovers.lock().await.finding(peerings.replica.clock().millis());
+    let mut pending = Vec::new();
+    for row in rows {
+        pending.push(probes.run(row));
+    }
+    let results = join_all(pending).await;
+    drop(probes);
+
+    // Read again, because the probes may have taken many seconds.
+    let store = peerings.replica.store();
+    let overview = Overview::read(&store, &*leader, partition, &options.datacenter);
+    let addresses = peering_address_lister(options)(&store);
+    let address_problems = reachability_warnings(options, &store, &addresses);
+    let mut consul_agents = consul_agents(peerings);
+    let mut diagnoses = Vec::new();
+    for (row, result) in rows.iter().zip(results) {
+        let Some((probe, observed)) = result else { continue };
+        rt::yield_now().await;
+        // The probe may have revealed that the peer terminated the peering.
+        let latest = store.peering_by_id(&row.peering.id);
+        let row = peerings.overlay().with_live_stream(latest.as_ref().unwrap_or(row));
+        let input = DiagnosisInput {
+            store: &store,
+            overview: &overview,
+            row: &row,
+            probe,
+            address_problems: address_problems.clone(),
+            gateway_problem: gateway_problem(peerings, &store, &row),
+            observed: Observations { consul_agents, ..observed },
+            leader: &*leader,
+            local_name: &options.datacenter,
+            domain: &params.domain,
+            default_allow: params.default_allow,
+            now: peerings.replica.now(),
+        };
+        diagnoses.push(diagnose(&input));
+        consul_agents = input.observed.consul_agents;
+    }
+    diagnoses
+}
+
+fn consul_agents(peerings: &PeeringManager) -> Vec<String> {
     let members = peerings.replica.options().links.gossip.members().borrow().clone();
     let on_consul =
         members.values().filter(|it| it.status == MemberStatus::Alive && !it.is_proconsul());
-    let observed = Observations {
-        competing_dialers,
-        write_failure: peerings.replica.write_failure(),
-        peer_cannot_write: link.is_some_and(|link| link.peer_cannot_write),
-        is_dns_denied: params.is_dns_denied,
-        is_dns_required: params.is_dns_required,
-        dials,
-        unreachable_exports,
-        consul_agents: on_consul.map(|member| member.name.to_string()).collect(),
-    };
-    let store = peerings.replica.store();
-    // Reload the row: the probe may have revealed that the peer terminated the peering.
-    let latest = store.peering_by_id(&row.peering.id);
-    let row = peerings.overlay().with_live_stream(latest.as_ref().unwrap_or(row));
-    let options = peerings.replica.options();
-    let addresses = peering_address_lister(options)(&store);
-    diagnose(&DiagnosisInput {
-        store: &store,
-        row: &row,
-        probe,
-        address_problems: reachability_warnings(options, &store, &addresses),
-        gateway_problem: gateway_problem(peerings, &store, &row),
-        observed,
-        leader: &*peerings.leader_view(),
-        local_name: &options.datacenter,
-        domain: &params.domain,
-        default_allow: params.default_allow,
-        now: peerings.replica.now(),
-    })
+    on_consul.map(|member| member.name.to_string()).collect()
 }
 
-async fn dial_exports(
-    peerings: &PeeringManager,
-    params: &DiagnosePeerings,
-    row: &StoredPeering,
-) -> Option<Finding> {
-    if params.skips_export_dials {
-        return None;
+/// The nodes of mesh gateways, and the addresses that they dial.
+type DialSet = (Vec<NodeName>, Vec<SocketAddr>);
+/// Locked while the dials are under way.
+type SharedResult = Arc<AsyncMutex<Option<Reachability>>>;
+
+/// The state that the probes of one request share.
+struct Probes<'a> {
+    peerings: &'a PeeringManager,
+    params: &'a DiagnosePeerings,
+    deadline: Option<Instant>,
+    overview: Overview,
+    import_permits: Semaphore,
+    export_permits: Semaphore,
+    /// Peers with the same exports share one test.
+    export_results: Mutex<BTreeMap<DialSet, SharedResult>>,
+}
+
+impl Probes<'_> {
+    /// Returns `None` at the deadline.
+    fn run<'s>(
+        &'s self,
+        row: &'s StoredPeering,
+    ) -> BoxFuture<'s, Option<(ConnectionProbe, Observations)>> {
+        Box::pin(async move {
+            match self.deadline {
+                Some(deadline) => rt::timeout_at(deadline, self.observe(row)).await.ok(),
+                None => Some(self.observe(row).await),
+            }
+        })
     }
-    let options = peerings.replica.options();
-    let dials = ExportDials::read(
-        &peerings.replica.store(),
-        &*peerings.leader_view(),
-        &row.peering,
-        &options.datacenter,
-    );
-    dials.finding(&options.links.node_dials.run(&dials.all).await)
+
+    async fn observe(&self, row: &StoredPeering) -> (ConnectionProbe, Observations) {
+        let peerings = self.peerings;
+        let probe = Box::pin(probe_connection(peerings, row)).await;
+        let (dials, (), unreachable_exports) = match probe {
+            ConnectionProbe::Responsive => {
+                join3(
+                    dial_imports(&peerings.replica, &self.overview, &self.import_permits, row),
+                    ask_peer(peerings, &self.overview, row),
+                    self.dial_exports(row),
+                )
+                .await
+            }
+            _ => (Vec::new(), (), None),
+        };
+        let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
+        let takeovers = peerings.streams.takeovers(&row.peering.id);
+        let competing_dialers = takeovers.lock().await.finding(peerings.replica.clock().millis());
+        let observed = Observations {
+            competing_dialers,
+            write_failure: peerings.replica.write_failure(),
+            peer_cannot_write: link.is_some_and(|link| link.peer_cannot_write),
+            requester: self.params.requester.clone(),
+            is_dns_denied: self.params.is_dns_denied,
+            is_dns_required: self.params.is_dns_required,
+            dials,
+            unreachable_exports,
+            ..Observations::default()
+        };
+        (probe, observed)
+    }
+
+    async fn dial_exports(&self, row: &StoredPeering) -> Option<Finding> {
+        if self.params.skips_export_dials {
+            return None;
+        }
+        let options = self.peerings.replica.options();
+        let dials = ExportDials::read(
+            &self.peerings.replica.store(),
+            &*self.peerings.leader_view(),
+            &row.peering,
+            self.overview.exports(&row.peering.name),
+            &options.datacenter,
+        );
+        let set = (dials.all.nodes().to_vec(), dials.all.addresses());
+        let shared = Arc::clone(self.export_results.lock().entry(set).or_default());
+        let mut result = shared.lock().await;
+        if result.is_none() {
+            let _permit = self.export_permits.acquire().await;
+            *result = Some(options.links.node_dials.run(&dials.all).await);
+        }
+        dials.finding(result.as_ref()?)
+    }
 }
 
 /// Updates the cached replies that the diagnosis reads.
-async fn ask_peer(peerings: &PeeringManager, row: &StoredPeering) {
-    let replica = &peerings.replica;
-    let all = inquiries(
-        &replica.store(),
-        &*peerings.leader_view(),
-        &row.peering,
-        &replica.options().datacenter,
-    );
+async fn ask_peer(peerings: &PeeringManager, overview: &Overview, row: &StoredPeering) {
+    let all = inquiries(overview, &row.peering);
     join_all(all.into_iter().map(|inquiry| async move {
         let key = (row.peering.id.clone(), inquiry.encode());
         if peerings.replies.get_within(&key.0, &key.1, MAX_REPLY_AGE).is_none() {
@@ -310,9 +466,36 @@ async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> Con
 }
 
 #[test]
+fn fault_of_a_peering_reveals_no_service_to_a_host() {
+    let names = || vec![Str::from("private")];
+    let import = || Finding::ImportsUncallable { services: names() };
+    let unknown = Finding::ExportedToUnknownPeer { exported: names(), suggestion: None };
+    for (verdict, findings) in [
+        (Verdict::Impaired, vec![Finding::PeerCannotWrite, import()]),
+        (Verdict::Impaired, vec![import()]),
+        (Verdict::Broken, vec![Finding::StreamSilent]),
+        (Verdict::Missing, vec![unknown]),
+    ] {
+        let full = serde_json::json!({
+            "Name": "east", "Verdict": verdict, "Summary": "", "Details": ["Served: private."],
+            "Steps": [], "Findings": findings, "Addresses": [], "Exported": [],
+            "Imported": [{"Name": "private", "Healthy": 1, "Instances": 1}],
+        });
+        let mut diagnosis: Diagnosis = serde_json::from_value(full).unwrap();
+        let fault =
+            |it: &Diagnosis| troubleshoot::peerings::finding(it).map(|it| (it.code, it.status));
+        let before = fault(&diagnosis);
+        DiagnosePeerings::reduce_for_host(&mut diagnosis);
+        assert_eq!(fault(&diagnosis), before);
+        assert!(!format!("{diagnosis:?}").contains("private"), "{diagnosis:?}");
+    }
+}
+
+#[test]
 fn host_reads_the_faults_of_a_peering_but_not_its_services_and_calls() {
     let call = |is_broken| Finding::CallsFailed {
-        source: "cause".into(),
+        cause: None,
+        source: "private".into(),
         destination: "cause".into(),
         reason: String::new(),
         advice: Vec::new(),
@@ -320,6 +503,7 @@ fn host_reads_the_faults_of_a_peering_but_not_its_services_and_calls() {
     };
     for (verdict, finding, shows_cause) in [
         (Verdict::Broken, Finding::StreamSilent, true),
+        (Verdict::Broken, call(true), true),
         (Verdict::Impaired, Finding::PeerCannotWrite, true),
         (Verdict::Impaired, call(true), false),
         (Verdict::Ok, call(false), false),

@@ -185,7 +185,12 @@ fn require_name_available(
     match rejection {
         ApplyError::IsAcceptor(_) if is_unused => Err(RpcError::InvalidRequest(format!(
             "{rejection}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
-            troubleshoot::peerings::peering_command(&store, "delete", partition, name)
+            troubleshoot::peerings::peering_command(
+                &store,
+                troubleshoot::commands::PeeringVerb::Delete,
+                partition,
+                name
+            )
         ))),
         rejection => Err(rejection.into()),
     }

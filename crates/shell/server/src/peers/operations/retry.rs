@@ -46,7 +46,7 @@ pub(crate) async fn retry_peering(
     if !row.peering.state.is_live() {
         let doctor = troubleshoot::peerings::peering_command(
             &peerings.replica.store(),
-            "doctor",
+            troubleshoot::commands::PeeringVerb::Doctor,
             &row.peering.partition,
             name,
         );

@@ -154,6 +154,13 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     let nodes = BTreeSet::from(["node-1".into()]);
     checker.check(NodesByDistance { tenancy: tenancy(), from: "node-1".into(), nodes });
     checker.check(ImportQuotaGet);
+    checker.check(ChangeList::default());
+    checker.check(troubleshoot::changes::PathChanges {
+        datacenter: "dc1".into(),
+        source: None,
+        destination: model::mesh::traffic::FlowEnd::new(&"east".into(), "default", "default", "db"),
+        first_failure: Timestamp(1),
+    });
     checker.check(PeeringTermsGet { partition: default_name(), name: peer() });
     checker.check(PeerGroupGet { partition: default_name(), name: "group:shops".into() });
     checker.check(PeeringTermsList { partition: default_name() });

@@ -8,7 +8,7 @@ use serde_json::Value;
 use syntax::shell::quoted;
 use tokio::time::{Instant, sleep};
 use troubleshoot::call::CallReport;
-use troubleshoot::commands::{tenancy_flag, tenancy_flags, trace_command};
+use troubleshoot::commands::{Command, tenancy_flag, tenancy_flags};
 use troubleshoot::report::{Code, Finding, Status};
 
 use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
@@ -43,20 +43,21 @@ pub(super) async fn diagnose(
             let summary = format!("{name} gets no calls until the check {:?} passes", check.name);
             let mut finding =
                 Finding::new(Code::ApplicationDown, summary).with_status(Status::Warning);
-            finding.details.extend(check.output.lines().take(1).map(str::to_owned));
+            finding.evidence.extend(check.output.lines().take(1).map(str::to_owned));
             if check.name == format!("{name} listening") {
-                finding = finding.detail(format!("Start the application on {}.", ports.target()));
+                finding = finding.fix(format!("Start the application on {}.", ports.target()));
             }
             finding
         }
     });
     if let Some(node) = node_without_port(client, name).await {
         let summary = format!("{name} has no port on node {node}, so the calls sent there fail");
-        let advice = "Repeat `consul connect install` or `run` there with -port and -replace.";
+        let advice = "Repeat `consul connect install` or `run` with -port and -replace.";
         outcome.finding(
             Finding::new(Code::ApplicationPort, summary)
                 .with_status(Status::Warning)
-                .detail(advice),
+                .fix(advice)
+                .on_host(node),
         );
     }
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
@@ -101,7 +102,7 @@ pub(super) async fn diagnose(
         let destination = upstream.destination();
         outcome.next(
             format!("The sidecar runs, but {name} cannot call {destination}. After the fix, check"),
-            command(source, upstream),
+            command(source, upstream).to_string(),
         );
     }
     Ok(())
@@ -118,8 +119,8 @@ pub(super) async fn registered_tenancy(
     Ok([part("Partition"), part("Namespace")])
 }
 
-fn command(source: FullName<'_>, upstream: &Upstream) -> String {
-    trace_command(source, upstream.full_name().or_tenancy(source.partition, source.namespace))
+fn command<'a>(source: FullName<'a>, upstream: &'a Upstream) -> Command<'a> {
+    Command::trace(source, upstream.full_name().or_tenancy(source.partition, source.namespace))
 }
 
 /// Traces the call until it works or `deadline` passes, and returns the findings that need action.
@@ -179,7 +180,5 @@ async fn without_peers_side(client: &Client, source: FullName<'_>, upstream: &Up
         let summary = format!("{destination} accepts connections, but may deny {name}'s requests");
         Finding::new(Code::UpstreamUnknown, summary)
     };
-    finding
-        .detail("To check the peer's intentions, run this where the management token is saved:")
-        .detail(format!("  {}", command(source, upstream)))
+    finding.fix("Check the peer's intentions.").command(command(source, upstream))
 }

@@ -19,6 +19,7 @@ pub(crate) struct Set {
     group: Option<String>,
     ends: Option<String>,
     imports: Vec<String>,
+    added_imports: Vec<String>,
     import_all: bool,
     import_none: bool,
     hide_instances: Option<bool>,
@@ -51,6 +52,8 @@ impl Subcommand for Set {
         let import = "Service to import, as NAME or NAMESPACE/NAME. May be repeated. Replaces the \
                       allow-list; the peer's other exports are not imported.";
         set.list(&mut self.imports, "import", import);
+        let add = "Service to add to the existing allow-list. May be repeated.";
+        set.list(&mut self.added_imports, "import-add", add);
         set.switch(&mut self.import_all, "import-all", "Remove the allow-list.");
         set.switch(&mut self.import_none, "import-none", "Import nothing from the peer.");
         let hide = "Export the health of services without their nodes, addresses and metadata. \
@@ -84,7 +87,8 @@ impl Subcommand for Set {
 
 impl Set {
     fn check_flags(&self) -> Result<(), Failure> {
-        let lists = [!self.imports.is_empty(), self.import_all, self.import_none];
+        let adds = !self.added_imports.is_empty();
+        let lists = [!self.imports.is_empty(), adds, self.import_all, self.import_none];
         let has_term =
             [&self.ends, &self.max_rate, &self.max_connections].into_iter().any(Option::is_some)
                 || self.hide_instances.is_some();
@@ -99,7 +103,9 @@ impl Set {
                 Err(Failure::new("Specify a term to change; see consul peering terms set -help"))
             }
             0 | 1 => Ok(()),
-            _ => Err(Failure::new("Specify only one of -import, -import-all and -import-none")),
+            _ => Err(Failure::new(
+                "Specify only one of -import, -import-add, -import-all and -import-none",
+            )),
         }
     }
 
@@ -112,6 +118,17 @@ impl Set {
             terms.imports = None;
         } else if self.import_none || !self.imports.is_empty() {
             terms.imports = Some(self.imports.iter().map(|name| name.as_str().into()).collect());
+        }
+        for added in &self.added_imports {
+            // A new list would end the import of every other service.
+            let Some(list) = &mut terms.imports else {
+                let name = &self.name;
+                let text = format!("{name} has no allow-list of its own; set one with -import");
+                return Err(Failure::new(text));
+            };
+            if !list.iter().any(|it| it.eq_ignore_ascii_case(added)) {
+                list.push(added.as_str().into());
+            }
         }
         terms.hide_instances = self.hide_instances.unwrap_or(terms.hide_instances);
         for (limit, flag, value) in [
@@ -131,4 +148,13 @@ impl Set {
         }
         Ok(text)
     }
+}
+
+#[test]
+fn added_import_extends_a_list_but_creates_none() {
+    let set = Set { added_imports: vec!["api".into(), "DB".into()], ..Set::default() };
+    assert!(set.apply(&mut PeeringTerms::default()).is_err());
+    let mut terms = PeeringTerms { imports: Some(vec!["db".into()]), ..PeeringTerms::default() };
+    assert!(set.apply(&mut terms).is_ok());
+    assert_eq!(terms.imports.unwrap().join(" "), "db api");
 }

@@ -1,0 +1,152 @@
+//! Derives the severity of the findings of `consul doctor` from the harm that they do.
+//!
+//! A code's own status says whether a call would fail. The exit code gates deployments, so it says
+//! whether calls do fail. Nothing here removes a finding, or lowers it below a warning.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use model::{Elapsed, NodeName, Str, Timestamp, mesh::traffic::FlowEnd};
+use serde::Deserialize;
+
+use super::causes::{Call, service_of};
+pub use crate::basis::Basis;
+use crate::{
+    basis::{RECONNECT_TIME, at_most_warning},
+    cluster::{ClusterReport, clients::NO_RESPONSE, gaps::is_gap},
+    pairs::PairTraffic,
+    proxies::ProxyReport,
+    report::{Code, Finding, Status},
+};
+
+/// Age of a proxy's last report up to which its agent may be restarting.
+const RESTART_TIME: Elapsed = Elapsed(120_000);
+/// Age of a pair's last call up to which one failure confirms a lasting cause.
+const CONFIRMING_SECONDS: u64 = 10;
+
+impl Basis {
+    /// Returns the status that `call` gives its cause.
+    pub fn with_call(self, call: &Call) -> Status {
+        let is_own = call.source.as_ref().is_some_and(|it| it.peer.is_local());
+        if call.is_unused || (self == Self::Planned && !is_own) {
+            at_most_warning(call.finding.status)
+        } else {
+            observed(&call.finding)
+        }
+    }
+}
+
+/// Returns the status of a pair's finding. A proxy that has stopped reporting is judged on its own.
+pub fn observed(finding: &Finding) -> Status {
+    if finding.code == Code::TrafficStale { Status::Warning } else { finding.status }
+}
+
+/// Returns `true` if the pair's calls show that a predicted failure is taking place.
+pub fn confirms(pair: &PairTraffic) -> bool {
+    pair.reason.is_some()
+        && pair.status != Status::Ok
+        && pair.finding.as_ref().is_none_or(|it| it.code != Code::TrafficStale)
+        && (pair.status != Status::Warning || pair.last_call_seconds <= CONFIRMING_SECONDS)
+}
+
+/// Returns `true` for a peering's fault that the loss of the mesh gateways cannot explain.
+pub(super) const fn is_independent_of_gateways(code: &Code) -> bool {
+    matches!(
+        code,
+        Code::PeeringEnded
+            | Code::PeeringRejected
+            | Code::PeeringClockSkew
+            | Code::PeeringUntrusted
+            | Code::ServerCannotWrite
+            | Code::DestinationCannotWrite
+    )
+}
+
+/// The node, namespace and ID of an instance.
+pub type InstanceKey = (NodeName, Str, Str);
+
+/// The facts that decide whether the absence of a proxy fails calls.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct ProxyUsage {
+    /// The proxies that are in maintenance, or whose application or node is.
+    pub in_maintenance: BTreeSet<InstanceKey>,
+    /// The sidecars without upstreams, all of whose calls another proxy sees.
+    pub inbound_only: BTreeSet<InstanceKey>,
+    /// The services that made calls in the last hour, and have a proxy that passes no check.
+    pub interrupted: BTreeSet<FlowEnd>,
+    /// Those of `interrupted` whose last success is so recent that their agent may have restarted.
+    pub reconnecting: BTreeSet<FlowEnd>,
+    /// The sidecars whose application is deregistered, or fails a check.
+    pub without_application: BTreeSet<InstanceKey>,
+}
+
+impl ProxyUsage {
+    /// Classifies a proxy's finding. `has_spare` is set if another proxy of its service works.
+    pub fn basis(
+        &self,
+        proxy: &ProxyReport,
+        code: &Code,
+        has_spare: bool,
+        now: Timestamp,
+    ) -> Basis {
+        let key = (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone());
+        let is_risk = match code {
+            // A spare takes over the inbound calls, but not those of the proxy's own application.
+            Code::ProxyDisconnected => {
+                has_spare && (!proxy.is_sidecar() || self.inbound_only.contains(&key))
+            }
+            // It may be starting.
+            Code::ProxyNeverConnected | Code::ProxyUnreported => {
+                let service = service_of(proxy);
+                has_spare
+                    || !self.interrupted.contains(&service)
+                    || self.reconnecting.contains(&service)
+            }
+            // A proxy keeps serving its last configuration.
+            Code::ProxyAgentFailed | Code::ProxySilent => {
+                has_spare || proxy.age(now).is_some_and(|age| age.0 < RESTART_TIME.0)
+            }
+            Code::ProxyPending => true,
+            _ => return Basis::Fault,
+        };
+        // An application that outlasts its sidecar makes calls that fail unseen. The last
+        // acknowledgement announced the exit, and has the time of the agent's clock.
+        let is_recent = |at: Timestamp| Duration::from_nanos(now.0.abs_diff(at.0)) < RECONNECT_TIME;
+        let is_planned_exit = proxy.last_report.as_ref().is_some_and(|it| {
+            it.stopped
+                && (it.last_acknowledged_at.is_some_and(is_recent)
+                    || self.without_application.contains(&key))
+        });
+        if is_planned_exit || self.in_maintenance.contains(&key) {
+            Basis::Planned
+        } else if is_risk {
+            Basis::Risk
+        } else {
+            Basis::Fault
+        }
+    }
+}
+
+/// Lowers the findings about absent agents while there is a leader. The calls that fail without
+/// those agents have findings of their own.
+pub fn settle_agents(report: &mut ClusterReport) {
+    let Some(leader) = &report.leader else { return };
+    // Writes may fail if the server that does not respond is the leader.
+    if report.servers.iter().any(|it| it.name == *leader && it.status.exit_code() != 0) {
+        return;
+    }
+    for finding in &mut report.findings {
+        let is_absence = match finding.code {
+            Code::ServerUnreachable => true,
+            Code::AgentNotChecked => finding.summary.contains(NO_RESPONSE),
+            Code::GossipNotChecked => !is_gap(finding),
+            _ => false,
+        };
+        if is_absence {
+            finding.status = at_most_warning(finding.status);
+        }
+    }
+    let worst = Status::of(&report.findings).worse(Status::Warning);
+    for server in report.servers.iter_mut().filter(|it| it.status.severity() > worst.severity()) {
+        server.status = worst;
+    }
+}

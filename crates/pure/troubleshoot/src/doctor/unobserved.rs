@@ -1,0 +1,254 @@
+//! Finds the calls that would fail although no proxy reports a failure: those to an upstream that
+//! leads nowhere, and those of a caller that has lost its proxy. They are warnings, unless
+//! the caller runs a proxy that would not report their failure.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use mesh::plan::UpstreamError;
+use model::{
+    CheckServiceNode, NodeService, PeerName, ProxyMode, Scope, ServiceKind, Str, Tenancy,
+    acl::Required,
+    catalog::SIDECAR_SUFFIX,
+    mesh::central_config::merge_central_config,
+    mesh::traffic::{Direction, FlowEnd},
+    tenancy::ALL_NAMESPACES,
+};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    query::{InstanceList, KeyListPolicy, LeaderView, Query},
+};
+
+use super::{
+    causes::{Call, folded_end},
+    harm::ProxyUsage,
+};
+use crate::{
+    basis::RECONNECT_TIME,
+    call::{StoredPaths, root_cause},
+    health::{is_critical, is_maintenance},
+    observed::catalog_permissions,
+    proxies::ProxyReport,
+    report::{Code, Finding, Status},
+    topology::{Link, Links, Origin, ServiceRef},
+};
+
+/// Query for the [`Unobserved`] faults of a partition. Only a server runs it, on its own store.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+pub struct UnobservedQuery {
+    pub partition: Str,
+    pub datacenter: Str,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+pub struct Unobserved {
+    pub calls: Vec<Call>,
+    /// The calls of every upstream, as source and destination.
+    pub declared: BTreeSet<(FlowEnd, FlowEnd)>,
+    pub usage: ProxyUsage,
+    /// `true` if ACLs may hide services or nodes.
+    pub is_partial: bool,
+}
+
+impl Query for UnobservedQuery {
+    type Output = Unobserved;
+
+    const READS_STREAMS: bool = true;
+
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Unobserved {
+        let tenancy = Tenancy::of_partition(&self.partition);
+        let mut links = Links::read(reader, &tenancy, &self.datacenter, None).all;
+        links.retain(|link| {
+            let is_named = |it: &ServiceRef| !(it.is_hidden() || it.is_wildcard() || it.is_query);
+            !matches!(link.origin, Origin::Intention | Origin::Export | Origin::Linked)
+                && is_named(&link.source)
+                && is_named(&link.destination)
+        });
+        let scope = Scope::local(&self.partition);
+        let instances = reader.query(&InstanceList { scope, namespace: ALL_NAMESPACES.into() });
+        let proxies: BTreeSet<FlowEnd> = instances.iter().filter_map(represented).collect();
+        let (links, orphans): (Vec<_>, Vec<_>) =
+            links.into_iter().partition(|link| proxies.contains(&end(&link.source)));
+        let mut calls = dead_ends(reader, leader, &links);
+        // A running proxy that does not report may make calls that the servers do not know of.
+        let mut usage = usage(reader, &instances);
+        let mut silent = BTreeSet::new();
+        for instance in &instances {
+            let Some(service) = represented(instance) else { continue };
+            if leader.proxy_traffic(instance).is_some() {
+                continue;
+            }
+            let proxy = ProxyReport::of(instance, leader);
+            if proxy.current().map_or(proxy.passes_checks, |it| it.connected) {
+                silent.insert(service);
+            } else if !proxy.passes_checks {
+                let called = former_destinations(leader, &service);
+                let ages = called.iter().filter_map(|it| leader.last_success_age(&service, it));
+                let Some(age) = ages.min() else { continue };
+                usage.reconnecting.extend((age < RECONNECT_TIME).then(|| service.clone()));
+                usage.interrupted.insert(service);
+            }
+        }
+        for call in &mut calls {
+            call.is_unused = call.source.as_ref().is_none_or(|source| !silent.contains(source));
+        }
+        let is_partial = reader.missing_permission(&catalog_permissions(&self.partition)).is_some();
+        if !is_partial {
+            calls.extend(lost_gateways(leader, &orphans));
+            calls.extend(lost_sidecars(leader, &instances));
+        }
+        let declared = links.iter().map(|it| (end(&it.source), end(upstream(it)))).collect();
+        Unobserved { calls, declared, usage, is_partial }
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        false
+    }
+
+    fn row_count(found: &Unobserved) -> usize {
+        found.declared.len()
+    }
+}
+
+fn usage(reader: &Reader<'_>, instances: &[CheckServiceNode]) -> ProxyUsage {
+    let key = |it: &CheckServiceNode, id: &Str| {
+        (it.node.node.clone(), it.service.namespace.clone(), id.clone())
+    };
+    let closed = instances.iter().filter(|it| it.checks.iter().any(|check| is_maintenance(check)));
+    let closed: BTreeSet<_> = closed.map(|it| key(it, it.service.effective_id())).collect();
+    let running = instances.iter().filter(|it| it.service.kind.is_typical() && !is_critical(it));
+    let running: BTreeSet<_> = running.map(|it| key(it, it.service.effective_id())).collect();
+    let mut usage = ProxyUsage::default();
+    for instance in instances.iter().filter(|it| !it.service.kind.is_typical()) {
+        let merged = merge_central_config(reader, &instance.service);
+        let proxy = &merged.as_ref().unwrap_or(&*instance.service).proxy;
+        let own = key(instance, instance.service.effective_id());
+        if closed.contains(&own) || closed.contains(&key(instance, &proxy.destination_service_id)) {
+            usage.in_maintenance.insert(own.clone());
+        }
+        let application = &proxy.destination_service_id;
+        if !application.is_empty() && !running.contains(&key(instance, application)) {
+            usage.without_application.insert(own.clone());
+        }
+        if proxy.upstreams.is_empty() && proxy.mode != ProxyMode::Transparent {
+            usage.inbound_only.insert(own);
+        }
+    }
+    usage
+}
+
+fn end(service: &ServiceRef) -> FlowEnd {
+    folded_end(&service.peer, &service.partition, &service.namespace, &service.name)
+}
+
+/// Returns the service that the source names in the link's calls.
+fn upstream(link: &Link) -> &ServiceRef {
+    let own = link.upstreams.get(&link.destination.key());
+    own.or_else(|| link.upstreams.first()).unwrap_or(&link.destination)
+}
+
+/// Returns the service whose calls a sidecar or a gateway makes.
+fn represented(instance: &CheckServiceNode) -> Option<FlowEnd> {
+    let row = &instance.service;
+    let is_sidecar = row.kind == ServiceKind::ConnectProxy;
+    let name = if is_sidecar { &row.proxy.destination_service_name } else { &row.service };
+    (!row.kind.is_typical())
+        .then(|| folded_end(&PeerName::local(), &row.partition, &row.namespace, name))
+}
+
+/// Returns the calls for which the source's proxy gets no healthy endpoint.
+fn dead_ends(reader: &Reader<'_>, leader: &dyn LeaderView, links: &[Link]) -> Vec<Call> {
+    let mut paths = StoredPaths::default();
+    let mut standbys = BTreeSet::new();
+    let mut failing = Vec::new();
+    for link in links {
+        match (&link.origin, paths.upstream_error(reader, leader, link)) {
+            (Origin::Failover(_), None) => {
+                standbys.extend(link.upstreams.iter().map(|it| (end(&link.source), end(it))));
+            }
+            (Origin::Failover(_), Some(_)) | (_, None) => {}
+            (_, Some(error)) => failing.push((link, error)),
+        }
+    }
+    let call = |(link, error): (&Link, UpstreamError)| {
+        let pair = (end(&link.source), end(upstream(link)));
+        let to = end(&link.destination);
+        let finding = if standbys.contains(&pair) {
+            Finding::new(Code::RouteFailedOver, format!("calls fail over from {to}: {error}"))
+        } else {
+            let facts = paths.endpoints(reader, leader, link);
+            root_cause(&paths.causes(reader, leader, &link.subject(), facts))?.clone()
+        };
+        let routed_to = Some(to.peer).filter(|it| !it.is_local() && !standbys.contains(&pair));
+        Some(Call { routed_to, ..Call::predicted(pair.0, pair.1, finding) })
+    };
+    failing.into_iter().filter_map(call).collect()
+}
+
+/// Returns the destinations that `source` has reached in the last hour.
+fn former_destinations(leader: &dyn LeaderView, source: &FlowEnd) -> BTreeSet<FlowEnd> {
+    let pairs = leader.histories(source).into_iter().filter(|it| it.source.matches(source));
+    let destinations = pairs.filter_map(|it| it.destination);
+    destinations.filter(|it| leader.last_success_age(source, it).is_some()).collect()
+}
+
+/// Returns the calls of the gateways that have routes and had calls, but have no instance.
+fn lost_gateways(leader: &dyn LeaderView, links: &[Link]) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for gateway in links.iter().map(|link| end(&link.source)).collect::<BTreeSet<_>>() {
+        let summary = format!("gateway {gateway} had calls, but no instance is registered");
+        let finding = Finding::new(Code::ProxyMissing, summary)
+            .with_status(Status::Warning)
+            .fix("Register and start it again, or delete its config entry.");
+        let destinations = former_destinations(leader, &gateway).into_iter();
+        calls.extend(destinations.map(|to| Call::predicted(gateway.clone(), to, finding.clone())));
+    }
+    calls
+}
+
+/// Returns the calls of the instances that made calls through a sidecar which is now deregistered.
+/// The servers keep the last report of that sidecar for an hour.
+fn lost_sidecars(leader: &dyn LeaderView, instances: &[CheckServiceNode]) -> Vec<Call> {
+    let sidecars: BTreeSet<_> =
+        instances.iter().filter_map(|it| Some((&it.node.node, represented(it)?))).collect();
+    let mut calls = Vec::new();
+    for instance in instances.iter().filter(|it| it.service.kind.is_typical()) {
+        let row = &instance.service;
+        let node = &instance.node.node;
+        let source = folded_end(&PeerName::local(), &row.partition, &row.namespace, &row.service);
+        if row.connect.native || sidecars.contains(&(node, source.clone())) {
+            continue;
+        }
+        let id = format!("{}{SIDECAR_SUFFIX}", row.effective_id()).into();
+        let service = Arc::new(NodeService { id, ..NodeService::clone(row) });
+        let former =
+            CheckServiceNode { node: Arc::clone(&instance.node), service, checks: Vec::new() };
+        if leader.proxy_status(&former).is_none_or(|it| it.status.withdrawn.is_some()) {
+            continue;
+        }
+        let flows = leader.proxy_traffic(&former).into_iter().flat_map(|it| it.flows);
+        let outbound = flows.filter(|flow| flow.key.direction == Direction::Outbound);
+        let mut destinations = former_destinations(leader, &source);
+        destinations.extend(outbound.filter_map(|flow| flow.key.destination));
+        let summary = format!("the sidecar of {source} on node {node} was deregistered");
+        let finding = Finding::new(Code::SourceNoSidecar, summary)
+            .with_status(Status::Warning)
+            .effect("Its calls fail once that sidecar has stopped, and no proxy reports them.")
+            .on_host(&**node)
+            .fix(
+                "Register the service again with `connect { sidecar_service {} }`, and start the \
+                 sidecar. If the removal is intended, this finding ends within an hour.",
+            );
+        let call = |to| Call::predicted(source.clone(), to, finding.clone());
+        calls.extend(destinations.into_iter().map(call));
+    }
+    calls
+}

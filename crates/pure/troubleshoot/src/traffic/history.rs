@@ -1,0 +1,288 @@
+//! Revises the verdict on a pair's latest calls by the history of its failures.
+//!
+//! | History | Verdict |
+//! | --- | --- |
+//! | An episode that has ended | That of the latest calls |
+//! | One failed call | At most a warning, after a success or a pause |
+//! | Failures that recur | At least a warning, also between them |
+//! | Failures that persist between successes | That of the last minute |
+//! | Failures that no success has followed | Broken while calls are due, and later a warning |
+
+use std::{fmt, time::Duration};
+
+use model::mesh::traffic::{CURRENT_AGE, FailureHistory, Flow, FlowState, Reason, WINDOW};
+
+use super::{Assessment, Cause, Context, Hop, MIN_CALLS, intent::evaluate};
+
+/// Number of episodes from which a pair can be broken while its latest calls succeed.
+const PERSISTENT_EPISODES: u32 = 5;
+/// Shares of failed calls from which recurring failures are reported, and persistent ones broken.
+const REPORTED_PERCENT: u64 = 1;
+const BROKEN_PERCENT: u64 = 5;
+
+/// The series of failures to which a verdict belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failures {
+    pub count: u64,
+    /// Time since the first of them.
+    pub start_age: Duration,
+    pub is_intermittent: bool,
+}
+
+impl fmt::Display for Failures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.is_intermittent { "intermittent failures" } else { "failures" };
+        let seconds = self.start_age.as_secs();
+        let (age, unit) = if seconds < 120 { (seconds, 's') } else { (seconds / 60, 'm') };
+        write!(f, "{} {kind}, the first {age}{unit} ago", self.count)
+    }
+}
+
+/// Like [`assess_with`], for a pair of which only the flows are known.
+pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessment {
+    assess_with(flows, &Context::default())
+}
+
+/// Combines the flows of one pair of services into a verdict. The ages in the flows must be
+/// relative to the present.
+///
+/// A flow without a source at a later hop may hold other services' calls. It is therefore used to
+/// explain a failure that another flow shows, but never as evidence that the pair's calls fail.
+pub fn assess_with<'f>(
+    flows: impl IntoIterator<Item = (Hop, &'f Flow)>,
+    context: &Context,
+) -> Assessment {
+    let flows: Vec<(Hop, &Flow)> = flows.into_iter().collect();
+    let mut found = evaluate(&flows, context);
+    let is_old = found.last_call_age.is_some_and(|age| age >= WINDOW);
+    // Only the source's proxy shows that the caller and its upstream still exist.
+    if is_old
+        && (found.measured_at != Some(Hop::Source)
+            || found.cause.is_some_and(Cause::may_be_ordinary))
+    {
+        return Assessment::default();
+    }
+    let series: Vec<(&Flow, &FailureHistory)> = flows
+        .iter()
+        .filter(|(hop, flow)| Some(*hop) == found.measured_at && !flow.is_expired())
+        .filter_map(|&(_, flow)| Some((flow, flow.history.as_deref()?)))
+        .collect();
+    let starts = series.iter().map(|(flow, it)| flow.last_call_age.saturating_add(it.length));
+    let Some(start_age) = starts.max() else { return found };
+    let count = series.iter().map(|(_, it)| it.counts.failed()).fold(0, u64::saturating_add);
+    if let Some(longer) = intermittent(&found, &series, &flows, context) {
+        let failures = Some(Failures { count, start_age, is_intermittent: true });
+        return Assessment { failures, ..longer };
+    }
+    if found.cause.is_none() || found.is_harmless {
+        return found;
+    }
+    found.failures = Some(Failures { count, start_age, is_intermittent: false });
+    let is_due = series.iter().any(|(flow, it)| it.consecutive > 0 && flow.is_current());
+    // An open call that hangs is not in the history until it ends.
+    let is_open = matches!(found.latest.main_reason(), Some(Reason::Stalled | Reason::Unanswered));
+    found.is_at_most_warning |= count == 1 && !is_due && !is_open;
+    found
+}
+
+/// Returns the verdict on a longer period, if the latest calls are too few to represent the pair.
+fn intermittent(
+    latest: &Assessment,
+    series: &[(&Flow, &FailureHistory)],
+    flows: &[(Hop, &Flow)],
+    context: &Context,
+) -> Option<Assessment> {
+    let persists = series.iter().any(|(flow, it)| {
+        let is_steady = it.length >= CURRENT_AGE
+            && it.counts.failed() >= u64::from(PERSISTENT_EPISODES)
+            && flow.latest.failed() > 0;
+        flow.is_current()
+            && (is_steady || (it.episodes >= PERSISTENT_EPISODES && flow.recent.failed() > 0))
+    });
+    let recurs = series.iter().any(|(_, it)| it.recurs());
+    let failed = latest.latest.failed();
+    // A slow caller's latest calls may be the one in ten that fails. A trace is about that call.
+    let in_a_row = series.iter().map(|(_, it)| it.consecutive).max().unwrap_or(0);
+    let is_outage = latest.is_failing()
+        && (failed >= MIN_CALLS
+            || in_a_row > 1
+            || (failed > 1 && latest.fails_most())
+            || (context.is_traced && (in_a_row > 0 || !persists)));
+    if is_outage || !(persists || recurs) {
+        return None;
+    }
+    let widen = |&(hop, flow): &(Hop, &Flow)| {
+        let earlier = flow.history.as_ref().filter(|it| it.recurs() && flow.recent.failed() == 0);
+        let counts = earlier.map_or(&flow.recent, |it| &it.counts);
+        (hop, Flow { latest: counts.clone(), ..flow.clone() })
+    };
+    let widened: Vec<(Hop, Flow)> = flows.iter().map(widen).collect();
+    let widened: Vec<(Hop, &Flow)> = widened.iter().map(|(hop, flow)| (*hop, flow)).collect();
+    let mut found = evaluate(&widened, context);
+    // A rule decides alike each time, so its earlier denials say nothing about the next call.
+    let cause = found.cause.filter(|it| !it.is_denial() && !it.may_be_ordinary())?;
+    let percent = found.latest.failed().saturating_mul(100) / found.latest.calls.max(1);
+    if !persists {
+        found.state = found.state.min(FlowState::Degraded);
+    } else if percent >= BROKEN_PERCENT
+        && !matches!(cause.reason, Reason::Application | Reason::Canceled)
+    {
+        found.state = FlowState::Failing;
+    }
+    (percent >= REPORTED_PERCENT).then_some(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use mesh::traffic::{Batch, Window};
+    use model::mesh::traffic::Coverage;
+
+    use super::*;
+    use crate::{
+        report::Status::{self, Broken, Warning},
+        traffic::{
+            DeniedBy,
+            tests::{flow, healthy},
+        },
+    };
+
+    /// Returns the verdict in each second, given that second's successes and failures.
+    fn replay(
+        seconds: u64,
+        hop: Hop,
+        reason: Reason,
+        calls: impl Fn(u64) -> [u64; 2],
+    ) -> Vec<Assessment> {
+        let mut window = Window::default();
+        let step = |second| {
+            let now = Duration::from_secs(second);
+            let mut batch = Batch::new(healthy().key, true);
+            let outcomes = calls(second).into_iter().zip([None, flow(1, reason, 503).last_error]);
+            for (count, error) in outcomes.filter(|it| it.0 > 0) {
+                batch.add(count, None, error);
+            }
+            window.record([batch], now);
+            let traffic = window.traffic(now).aged(Duration::ZERO);
+            assess(traffic.flows.iter().map(|it| (hop, it)))
+        };
+        (0..seconds).map(step).collect()
+    }
+
+    fn statuses(all: &[Assessment]) -> Vec<Status> {
+        let mut found: Vec<_> = all.iter().map(Assessment::status).collect();
+        found.dedup();
+        found
+    }
+
+    #[test]
+    fn one_episode_clears_at_once_and_bursts_only_after_they_have_stopped() {
+        let calls = |at| if at < 100 && at % 20 < 8 { [0, 5] } else { [5, 0] };
+        let all = replay(130, Hop::Source, Reason::Application, calls);
+        assert_eq!(statuses(&all[11..20]), [Status::Ok]);
+        assert!(!statuses(&all[40..110]).contains(&Status::Ok));
+        assert!(all[55].summary().ends_with("120 intermittent failures, the first 55s ago"));
+        assert_eq!(statuses(&all[115..]), [Status::Ok]);
+    }
+
+    #[test]
+    fn every_tenth_call_has_a_steady_status() {
+        for rate in [1, 2, 3, 7, 13, 101] {
+            let calls = |at: u64| {
+                let failed = (at + 1) * rate / 10 - at * rate / 10;
+                [rate - failed, failed]
+            };
+            for (reason, status) in
+                [(Reason::RequestTimeout, Broken), (Reason::Application, Warning)]
+            {
+                let all = replay(200, Hop::Source, reason, calls);
+                assert_eq!(statuses(&all[60..]), [status], "{reason} at {rate} calls per second");
+            }
+        }
+    }
+
+    #[test]
+    fn every_tenth_call_of_a_slow_caller_has_a_steady_status() {
+        let calls = |at: u64| match (at % 50, at % 5) {
+            (0, _) => [0, 1],
+            (_, 0) => [1, 0],
+            _ => [0, 0],
+        };
+        let all = replay(600, Hop::Source, Reason::Application, calls);
+        assert_eq!(statuses(&all[100..]), [Warning]);
+    }
+
+    #[test]
+    fn failing_job_is_not_hidden_by_another_instance() {
+        let mut job = flow(1, Reason::ConnectFailed, 503);
+        job.latest.calls = 1;
+        job.last_call_age = Duration::from_secs(90);
+        let (counts, interval) = (job.latest.clone(), Duration::from_secs(100));
+        let history = FailureHistory { counts, consecutive: 3, interval, ..Default::default() };
+        job.history = Some(Box::new(history));
+        assert_eq!(assess([(Hop::Source, &job), (Hop::Source, &healthy())]).status(), Broken);
+    }
+
+    #[test]
+    fn refused_connections_are_no_one_way_protocol() {
+        let context = Context { denied_by: DeniedBy::Other, ..Context::default() };
+        let through_envoy = |reason| Flow {
+            is_http: false,
+            coverage: Coverage { data_timing: false, ..Coverage::FULL },
+            history: Some(Box::default()),
+            ..flow(100, reason, 0)
+        };
+        let sent = through_envoy(Reason::Canceled);
+        for reason in [Reason::Denied, Reason::HostRemoved] {
+            let refused = through_envoy(reason);
+            let flows = [(Hop::Source, &sent), (Hop::Destination, &refused)];
+            // The source's Envoy does not report a connection that ends at once.
+            for skipped in [0, 1] {
+                let seen = assess_with(flows.into_iter().skip(skipped), &context);
+                assert_eq!((seen.status(), seen.cause.unwrap().reason), (Broken, reason));
+            }
+        }
+    }
+
+    #[test]
+    fn periodic_job_is_broken_until_it_succeeds_or_stops() {
+        let job = |at| [0, u64::from([0, 120, 240].contains(&at))];
+        let all = replay(1_200, Hop::Source, Reason::ConnectFailed, job);
+        assert_eq!(statuses(&all[120..480]), [Broken]);
+        assert!(all[350].summary().ends_with("3 failures, the first 5m ago"));
+        assert_eq!(statuses(&all[481..]), [Warning, Status::Ok]);
+
+        let repaired = |at| if at == 360 { [1, 0] } else { job(at) };
+        let all = replay(500, Hop::Source, Reason::ConnectFailed, repaired);
+        assert_eq!(statuses(&all[360..]), [Status::Ok]);
+        let without_caller = replay(400, Hop::Destination, Reason::ConnectFailed, job);
+        assert_eq!(statuses(&without_caller[300..]), [Status::Ok]);
+    }
+
+    #[test]
+    fn stray_failure_and_ended_calls_are_no_outage() {
+        let all = replay(20, Hop::Source, Reason::Reset, |at| [1, u64::from(at == 9)]);
+        assert_eq!(statuses(&all), [Status::Ok, Warning, Status::Ok]);
+        let all = replay(100, Hop::Source, Reason::Reset, |at| [0, u64::from(at < 9)]);
+        assert_eq!(statuses(&all), [Broken, Warning]);
+    }
+
+    #[test]
+    fn one_way_protocol_and_first_long_poll_are_warnings() {
+        for (has_succeeded, expected) in [(false, Warning), (true, Broken)] {
+            let mut sent = flow(100, Reason::Canceled, 0);
+            sent.is_http = false;
+            sent.coverage = Coverage { data_timing: false, ..Coverage::FULL };
+            sent.history = Some(Box::new(FailureHistory { has_succeeded, ..Default::default() }));
+            assert_eq!(
+                assess([(Hop::Source, &sent), (Hop::Destination, &sent)]).status(),
+                expected
+            );
+            assert_eq!(assess([(Hop::Source, &sent)]).status(), Broken);
+        }
+        for (open, expected) in [(1, Warning), (2, Broken)] {
+            let mut poll = flow(open, Reason::Unanswered, 0);
+            poll.latest.calls = open;
+            assert_eq!(assess([(Hop::Source, &poll)]).status(), expected);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The record of changes, newest first.
+
+use askama::Template;
+use model::change::{Change, NOT_RECORDING, ObjectKind, RecentChanges};
+
+use super::{ICONS, bar::FilterBar, footer::ListFooter};
+use crate::{
+    command::Commands,
+    context::{Age, RenderContext, Tone},
+    url,
+};
+
+#[derive(Template)]
+#[template(path = "changes.html")]
+pub(super) struct View<'a> {
+    context: &'a RenderContext<'a>,
+    icons: &'static str,
+    /// The reason why nothing is recorded, if that is so.
+    not_recording: Option<&'static str>,
+    bar: FilterBar,
+    is_filtered: bool,
+    rows: Vec<Row<'a>>,
+    /// The selected kinds that have lost changes, each with the time of the last one.
+    evicted: String,
+    footer: ListFooter,
+    commands: Commands,
+}
+
+struct Row<'a> {
+    id: String,
+    change: &'a Change,
+    age: Age,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(context: &'a RenderContext<'a>, record: &'a RecentChanges) -> Self {
+        let list = &context.data.page.list;
+        let mut found: Vec<&Change> = record.changes.iter().collect();
+        found.retain(|change| list.text.is_empty() || list.matches_text(&change.to_string()));
+        let kinds = found.iter().filter_map(|it| Some((known_kind(it.kind.as_str())?, Tone::None)));
+        let kinds: Vec<_> = kinds.collect();
+        found.retain(|change| list.matches_status(change.kind.as_str()));
+        let footer = ListFooter::paginate(context, &mut found);
+        let evicted = record.evicted_until.iter().filter(|(kind, _)| list.matches_status(kind));
+        let evicted: Vec<_> = evicted.map(|(kind, time)| format!("{kind} up to {time}")).collect();
+        let (flag, query) = known_kind(&list.status)
+            .map(|kind| (format!(" -kind {kind}"), format!("?kind={kind}")))
+            .unwrap_or_default();
+        let command = format!("consul troubleshoot changes{}{flag}", context.flags());
+        Self {
+            context,
+            icons: ICONS,
+            not_recording: (!record.recording).then_some(NOT_RECORDING),
+            bar: FilterBar::new(context, "changes", "Search object, action or token", &kinds)
+                .with_facet_name("kind"),
+            is_filtered: !list.text.is_empty() || !list.status.is_empty(),
+            rows: found.into_iter().map(|change| Row::new(context, change)).collect(),
+            evicted: evicted.join(", "),
+            footer,
+            commands: Commands::new(command)
+                .add_curl_get(context, &context.api_path(&format!("/v1/operator/changes{query}"))),
+        }
+    }
+}
+
+impl<'a> Row<'a> {
+    fn new(context: &RenderContext<'_>, change: &'a Change) -> Self {
+        // One command can change several objects.
+        let (index, object) = (change.index.to_string(), change.object());
+        let id = url::element_id("c", &[index.as_str(), object.as_str(), change.action.as_str()]);
+        Self { id, change, age: context.ago(&change.time) }
+    }
+}
+
+fn known_kind(name: &str) -> Option<&'static str> {
+    ObjectKind::NAMES.iter().copied().find(|known| *known == name)
+}

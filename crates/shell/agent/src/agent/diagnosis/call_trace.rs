@@ -1,0 +1,174 @@
+//! Traces a call from a source to a destination, for `consul troubleshoot call` and the UI.
+//!
+//! This module gathers the facts in the order of the path, and [`troubleshoot::call`] evaluates
+//! them. Every read uses the caller's token. The plan and the leaf certificate of the source
+//! require `service:write` on it, so a trace reveals nothing that the token could not fetch itself.
+//! The only addresses that are dialed are the source's proxies, healthy endpoints from the catalog,
+//! and this agent's DNS listener. A joined host chooses the addresses that it registers, so only
+//! its own agent dials them for its tokens.
+
+mod branch;
+pub(crate) mod dns;
+mod evidence;
+mod listener;
+pub(crate) mod own_proxies;
+mod probe;
+mod request;
+mod sidecar;
+mod tracer;
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use model::Caller;
+use server::{ReadOptions, RpcError};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, timeout, timeout_at},
+};
+use troubleshoot::{
+    call::{CallReport, CallRequest, Stopped, Target, source},
+    changes::PathChanges,
+    report::{Code, Finding},
+};
+
+use self::tracer::Tracer;
+use crate::Agent;
+
+/// Maximum duration of a trace. The hops that it has not reached by then are unknown.
+const TIMEOUT: Duration = Duration::from_secs(45);
+/// Time to wait for the changes that preceded a failure.
+const CHANGES_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of traces that send a request at the same time.
+const MAX_SENDING_TRACES: usize = 8;
+
+const FOREIGN_TOKEN: &str = "only a host's own agent dials for its token";
+
+static SENDING_TRACES: Semaphore = Semaphore::const_new(MAX_SENDING_TRACES);
+/// Limits all traces, each of which dials endpoints. Further traces wait.
+static RUNNING_TRACES: Semaphore = Semaphore::const_new(32);
+
+/// Follows the call up to its first broken hop.
+///
+/// # Errors
+/// [`RpcError::TokenNotFound`] if the caller's token is unknown, or [`RpcError::RateLimited`] if
+/// too many traces send requests. Any later failure is a finding.
+pub fn troubleshoot_call<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    request: &'a CallRequest,
+) -> BoxFuture<'a, Result<CallReport, RpcError>> {
+    Box::pin(async move {
+        agent.cluster().prepare(caller).await;
+        let mut tracer = Tracer::new(agent, caller, request)?;
+        // Only a caller that may send the request can use up the permits.
+        let sends = request.path.is_some() && tracer.may_act_as_source();
+        let _sending = sends.then(reserve_request).transpose()?;
+        if timeout(TIMEOUT, Box::pin(trace(&mut tracer))).await.is_err() {
+            let summary = format!("the remaining hops were not checked within {TIMEOUT:?}");
+            tracer.trail.stop(Finding::new(Code::TraceTimeout, summary));
+        }
+        let mut report = tracer.trail.into_report(request);
+        if !tracer.may_dial {
+            for hop in report.findings.iter_mut().filter(|it| it.code == Code::ReachSkipped) {
+                hop.remedy.text = format!("The reason: {FOREIGN_TOKEN}. Run the trace there.");
+            }
+        }
+        Box::pin(add_changes(agent, caller, request, &mut report.findings)).await;
+        Ok(report)
+    })
+}
+
+/// Adds the preceding changes to the last hop whose failures have a start. [`trace_until`] omits
+/// them, because its result is shown to other tokens than its caller's.
+async fn add_changes(agent: &Agent, caller: &Caller, request: &CallRequest, hops: &mut [Finding]) {
+    let dated = hops.iter_mut().rev().find_map(|hop| Some((hop.since?, hop)));
+    let Some((first_failure, hop)) = dated else { return };
+    let query = PathChanges {
+        datacenter: agent.startup_config().node.datacenter.as_str().into(),
+        source: Some(request.source_target().flow_end()),
+        destination: request.destination.flow_end(),
+        first_failure,
+    };
+    let read = timeout(CHANGES_TIMEOUT, agent.cluster().query(caller, &query, ReadOptions::STALE));
+    let lines: Vec<String> = match read.await {
+        Ok(Ok(read)) => read.result.into_value(),
+        Ok(Err(error)) => vec![format!("The recent changes could not be read: {error}")],
+        Err(_) => vec!["The recent changes could not be read in time.".to_owned()],
+    };
+    hop.evidence.extend(lines);
+}
+
+/// Returns the hops that a trace has checked by `deadline`, for `consul doctor`. Without
+/// `may_dial`, it connects to no registered address.
+pub(crate) fn trace_until<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    request: &'a CallRequest,
+    deadline: Instant,
+    may_dial: bool,
+) -> BoxFuture<'a, Result<Vec<Finding>, RpcError>> {
+    Box::pin(async move {
+        let _ = timeout_at(deadline, agent.cluster().prepare(caller)).await;
+        let mut tracer = Tracer::new(agent, caller, request)?;
+        tracer.probes_source = false;
+        tracer.may_dial &= may_dial;
+        let _ = timeout_at(deadline, Box::pin(trace(&mut tracer))).await;
+        Ok(tracer.trail.into_report(request).findings)
+    })
+}
+
+fn reserve_request() -> Result<SemaphorePermit<'static>, RpcError> {
+    SENDING_TRACES.try_acquire().map_err(|_| {
+        RpcError::RateLimited(format!(
+            "this agent already runs {MAX_SENDING_TRACES} traces with -path; retry later"
+        ))
+    })
+}
+
+async fn trace(tracer: &mut Tracer<'_>) {
+    let _permit = RUNNING_TRACES.acquire().await;
+    let started = Instant::now();
+    // Continue even if the trace stops at a broken hop, because the observed calls are still
+    // relevant.
+    let _ = follow_path(tracer).await;
+    if !tracer.request.uses_dns {
+        Box::pin(evidence::conclude(tracer, started)).await;
+    }
+}
+
+async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
+    let request = tracer.request;
+    if !request.source_peer.is_empty() {
+        tracer.trail.push(source::at_peer(request))?;
+        let caller = Target { peer: request.source_target().peer, ..request.destination.clone() };
+        // Report only a missing or ended peering, because calls keep working while its stream is
+        // down.
+        let peering = tracer.peering(&caller, true).await?;
+        if matches!(peering.code, Code::PeeringMissing | Code::PeeringEnded) {
+            tracer.trail.push(peering)?;
+        }
+        tracer.check_source_peering().await?;
+        return tracer.check_destination(&request.destination).await;
+    }
+    if request.destination.peer.matches(tracer.agent.startup_config().node.datacenter.as_str())
+        && tracer.peering(&request.destination, false).await?.code == Code::PeeringMissing
+        && tracer.may_act_as_source()
+        && tracer.instances(&request.source_target(), false).await?.is_empty()
+    {
+        return Err(tracer.trail.stop(source::in_wrong_cluster(request)));
+    }
+    if request.uses_dns {
+        Box::pin(dns::trace(tracer)).await
+    } else {
+        Box::pin(sidecar::trace(tracer)).await
+    }
+}
+
+#[test]
+fn traces_that_send_requests_are_limited() {
+    let mut running: Vec<_> = (0..MAX_SENDING_TRACES).map(|_| reserve_request().unwrap()).collect();
+    assert!(matches!(reserve_request(), Err(RpcError::RateLimited(_))));
+    running.clear();
+    assert!(reserve_request().is_ok());
+}
