@@ -107,7 +107,7 @@ chmod +x bin/systemctl
 const SYSTEMCTL: &str = r#"#!/bin/sh
 case $1 in
 enable) echo "$2" >> enabled ;;
-is-active) kill -0 "$(cat "$2.pid")" ;;
+is-active) kill -0 "$(cat "$2.pid")" && echo active ;;
 start)
   "$0" is-active "$2" && exit
   line=$(sed -n 's|/usr/bin/consul|/opt/binary|; s/\$\$/$/g; s/^ExecStart=//p' "/etc/systemd/system/$2")
