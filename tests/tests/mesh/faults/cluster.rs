@@ -225,7 +225,7 @@ fn certificate_faults() -> Vec<ClusterFault> {
             },
             expected: vec![warning(
                 "certificate.expiring",
-                &["server.pem", "expires in 23 hours", "`consul reload`", "On dc-s3"],
+                &["server.pem", "expires in 23 hours", "`consul reload`", "of dc-s3"],
             )],
             gauges: GAUGES,
             repair: |cluster| renew_certificate(cluster, 900, 365),

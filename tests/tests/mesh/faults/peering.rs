@@ -144,7 +144,11 @@ pub(super) fn silent_peer() -> Vec<Fault> {
                 system.cluster(Destination).agent().process.send_signal("CONT").unwrap();
             });
         })
-        .unknown(Destination, "destination.unchecked", &["in east is unknown", "In east, check"])
+        .unknown(
+            Destination,
+            "destination.unchecked",
+            &["in east is unknown", "check that api is exported"],
+        )
         .call_succeeds(),
     ]
 }

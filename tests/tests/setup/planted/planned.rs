@@ -32,7 +32,7 @@ fn start_caller(cluster: &Cluster) {
     cluster.operate("consul intention create -allow web api");
     cluster.clients[0].start(WEB).wait_ready();
     let trace = cluster.as_operator("consul troubleshoot call web api");
-    cluster.server.eventually(&trace, "can call");
+    cluster.clients[0].eventually(&trace, "can call");
 }
 
 #[test]
