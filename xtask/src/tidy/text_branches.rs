@@ -23,6 +23,7 @@ pub(super) const BOUNDARIES: &[(&str, &str)] = &[
     ("crates/pure/state/src/consul_snapshot/rows.rs", "serde"),
     ("crates/pure/state/src/msgpack.rs", "serde"),
     ("crates/pure/troubleshoot/src/destination/paths.rs", "Consul's output of a TCP check"),
+    ("crates/pure/troubleshoot/src/destination/wording.rs", "Consul's output of a failed check"),
     ("crates/shell/agent/src/cutover/consul_servers.rs", "Consul's RPC"),
     ("crates/shell/cli/src/client/error.rs", "Consul's HTTP API"),
     ("crates/shell/cli/src/commands/migrate/single.rs", "Consul's HTTP API"),
