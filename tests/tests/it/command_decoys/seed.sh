@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Creates the same names in the partition $CONSUL_PARTITION, with $MARK in their contents.
 set -e
 consul namespace create -name shop -description "$MARK"
