@@ -25,7 +25,7 @@ use crate::{
 /// The peerings and endpoints that one report has evaluated, as its reader may see them.
 #[derive(Debug, Default)]
 pub struct StoredPaths {
-    /// By partition and peer.
+    /// Keyed by partition and peer name.
     peerings: BTreeMap<(Str, PeerName), Crossing>,
     endpoints: BTreeMap<EndpointsQuery, Option<UpstreamError>>,
 }

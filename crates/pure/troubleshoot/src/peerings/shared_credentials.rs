@@ -21,7 +21,7 @@ use crate::commands::PeeringVerb;
 pub(super) struct SharedCas {
     /// Each with `true` if it spans clusters.
     all: Vec<(SharedCa, bool)>,
-    /// By case-folded name.
+    /// Keyed by case-folded peer name.
     identities: BTreeMap<PeerName, Identity>,
     holders: BTreeMap<Identity, Vec<PeerName>>,
 }
