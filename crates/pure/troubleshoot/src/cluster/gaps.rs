@@ -47,14 +47,20 @@ pub(super) fn affects_status(finding: &Finding) -> bool {
     classify(finding).is_none_or(|(_, affects)| affects)
 }
 
-/// Moves the gaps below the other findings, and takes the harmless ones out of the status.
+/// Moves the gaps below the other findings, and takes the harmless ones out of the status. The
+/// others make it unknown, so that a deployment gate does not pass unchecked.
 pub fn settle(report: &mut ClusterReport) {
     if !report.findings.iter().any(is_gap) {
         return;
     }
     report.findings.sort_by_key(is_gap);
-    for finding in report.findings.iter_mut().filter(|it| !affects_status(it)) {
-        finding.status = Status::Ok;
+    for finding in report.findings.iter_mut().filter(|it| is_gap(it)) {
+        if !affects_status(finding) {
+            finding.status = Status::Ok;
+        } else if report.scope.is_none() {
+            // For a team, only the server knows whether the gap lies within the team's scope.
+            finding.status = Status::Unknown;
+        }
     }
     report.status = Status::of(&report.findings);
 }
@@ -89,5 +95,22 @@ fn only_a_gap_that_can_hide_an_outage_affects_the_status() {
         report.findings.push(other.clone());
         settle(&mut report);
         assert_eq!((report.status, &report.findings[position]), (Status::Unknown, &other));
+    }
+}
+
+#[test]
+fn calls_that_an_operator_may_not_read_do_not_pass_a_gate() {
+    let hidden = "some proxies and calls were not checked: the token needs service:read";
+    for (summary, scope, exit_code) in [
+        (hidden, None, 3),
+        (hidden, Some("namespace billing of partition finance"), 0),
+        ("the peerings were not checked: lacks permission 'peering:read'", None, 3),
+        ("the imports and exports were not checked: lacks permission 'mesh:read'", None, 0),
+    ] {
+        let findings = vec![Finding::new(Code::MeshNotChecked, summary)];
+        let scope = scope.map(str::to_owned);
+        let mut report = ClusterReport { findings, scope, ..ClusterReport::default() };
+        settle(&mut report);
+        assert_eq!(report.status.exit_code(), exit_code, "{report:?}");
     }
 }

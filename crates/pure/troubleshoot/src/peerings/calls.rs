@@ -154,12 +154,13 @@ pub(super) fn add_findings(
                 let reason = format!("a trace finds {}", hop.code);
                 let is_idle = status == Status::Ok
                     && input.overview.unreported(&BTreeSet::from([source.clone()])) == 0;
-                let basis = match Basis::of_calls(&hop.code) {
-                    Basis::Planned if is_idle => Basis::Planned,
-                    _ => Basis::Fault,
-                };
+                let is_planned = is_idle && matches!(Basis::of_calls(&hop.code), Basis::Planned);
+                let basis = if is_planned { Basis::Planned } else { Basis::Fault };
+                // Scripts wait for a healthy peering before they register the first instance.
+                let is_absent = hop.code == Code::DestinationUnregistered;
+                let status = if is_absent { status.worse(Status::Warning) } else { Status::Broken };
                 let cause = || is_readable.then_some(hop);
-                failures.add((source, destination), reason, (Status::Broken, basis), cause, found);
+                failures.add((source, destination), reason, (status, basis), cause, found);
             }
             None if status != Status::Ok => {
                 let find = || verdict.finding(reader, input.leader, &mut paths);
@@ -249,13 +250,7 @@ fn predict(
     let hop = root_cause(&hops).filter(|it| it.is_broken())?.clone();
     // Tunnels and missing imports have their own findings, and an explicit denial is deliberate.
     let is_covered = hop.code.group() == Group::Tunnel
-        || matches!(
-            hop.code,
-            Code::TermsNotAllowed
-                | Code::ExportMissing
-                | Code::DestinationUnregistered
-                | Code::IntentionDenied
-        );
+        || matches!(hop.code, Code::TermsNotAllowed | Code::ExportMissing | Code::IntentionDenied);
     (!is_covered).then_some(hop)
 }
 

@@ -11,10 +11,7 @@ mod grants;
 mod permission;
 mod removed;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem::take,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use mesh::{
     DefaultPolicy, Rule, Trust,
@@ -37,6 +34,9 @@ use crate::{
     release::Release,
     resource::{ResourceType, Version},
 };
+
+/// Name of the policy by which Envoy's reports tell a removed host from a denied caller.
+const REMOVED_HOSTS: &str = "consul-removed-hosts";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Layer {
@@ -72,14 +72,8 @@ impl Layer {
         };
         match self {
             Self::Network => {
-                // The filter has only one set of rules. It has at most one policy, so the list is
-                // not repeated.
                 if let Some(removed) = removed {
-                    for Policy { principals, .. } in rules.policies.values_mut() {
-                        let allowed = caller::combine(Identifier::OrIds, take(principals));
-                        let both = vec![allowed, caller::not(removed.clone())];
-                        principals.push(caller::combine(Identifier::AndIds, both));
-                    }
+                    rules = as_denials(rules, removed);
                 }
                 let rules = Some(adapted(rules));
                 let config =
@@ -89,7 +83,7 @@ impl Layer {
             Self::Http => {
                 let denial = removed.map(|removed| {
                     let hosts = policy(permission::any(), vec![removed]);
-                    let policies = [("consul-removed-hosts".into(), hosts)].into();
+                    let policies = [(REMOVED_HOSTS.into(), hosts)].into();
                     adapted(Rbac { policies, denies: true })
                 });
                 let config = HttpRbac { rules: denial, shadow_rules: Some(adapted(rules)) };
@@ -97,6 +91,22 @@ impl Layer {
             }
         }
     }
+}
+
+/// Returns rules that deny `removed`, and every caller that `allowing` does not allow outright. The
+/// network filter has only one set of rules, and logs a policy's name only if that policy denies.
+fn as_denials(allowing: Rbac, removed: Principal) -> Rbac {
+    let is_outright = |it: &Policy| it.condition.is_none() && it.permissions == [permission::any()];
+    let outright = allowing.policies.into_values().filter(is_outright);
+    let allowed: Vec<_> = outright.flat_map(|it| it.principals).collect();
+    if allowed.is_empty() {
+        return Rbac::default();
+    }
+    let others = caller::not(caller::combine(Identifier::OrIds, allowed));
+    // Envoy logs the first match in the order of names, and `none` if no allowing policy matches.
+    let policies = [(REMOVED_HOSTS, removed), ("none", others)]
+        .map(|(name, callers)| (name.to_owned(), policy(permission::any(), vec![callers])));
+    Rbac { policies: policies.into(), denies: true }
 }
 
 /// Adds the rules as an extension. Returns its name, and the filters that enforce its current

@@ -27,6 +27,8 @@ const MAX_CALLER_TIMEOUT: Duration = Duration::from_secs(35);
 /// Maximum number of one filter chain's remote key sets whose failures Envoy reports.
 pub(super) const MAX_KEY_SETS: usize = 4;
 const FIELDS: usize = 23;
+/// The RBAC policy that Envoy names in the details of a removed host's call.
+const REMOVED_HOST: &str = "[consul-removed-hosts]";
 /// Log format for the SPIFFE ID of the caller that a mesh gateway names in
 /// `x-forwarded-client-cert`.
 ///
@@ -350,7 +352,7 @@ impl<'a> Entry<'a> {
             return None;
         }
         let reasons = [
-            ("[consul-removed-hosts]", Reason::HostRemoved),
+            (REMOVED_HOST, Reason::HostRemoved),
             ("rbac_", Reason::Denied),
             ("jwt_", Reason::JwtRejected),
             ("ext_authz", Reason::Extension),
@@ -368,7 +370,8 @@ impl<'a> Entry<'a> {
 
     fn connection_failure(&self, connect_timeout: Option<Duration>) -> Option<Reason> {
         if self.details.starts_with("rbac_") {
-            return Some(Reason::Denied);
+            let is_removed = self.details.contains(REMOVED_HOST);
+            return Some(if is_removed { Reason::HostRemoved } else { Reason::Denied });
         }
         if let Some(reason) = self.dependency_failure() {
             return Some(reason);

@@ -102,3 +102,15 @@ fn no_tls_session_of_a_caller_outlasts_a_denial() {
     assert!(tls.disable_stateless_session_resumption);
     assert!(tls.session_timeout.is_some_and(|it| (1..3_600).contains(&it.seconds)));
 }
+
+#[test]
+fn tcp_chain_denies_a_removed_host_by_name_and_allows_no_further_caller() {
+    let mut renderer = render(&web_to_db());
+    let allowed = rbac(&renderer).policies["consul-intentions-layer4"].principals[0].clone();
+    renderer.apply(&removal("", &["web"], false));
+    let rules = rbac(&renderer);
+    assert!(rules.denies);
+    assert_eq!(Vec::from_iter(rules.policies.keys()), ["consul-removed-hosts", "none"]);
+    let identifier = Some(proto::principal::Identifier::NotId(Box::new(allowed)));
+    assert_eq!(rules.policies["none"].principals, [proto::Principal { identifier }]);
+}

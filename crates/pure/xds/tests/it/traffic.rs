@@ -61,6 +61,8 @@ fn entries_become_weighted_calls_with_a_reason() {
         ("r;-;500;;-;via_upstream R;-;500;;-;via_upstream", 1, Some(Application)),
         ("R;+d;200;14;-;via_upstream", 16, Some(Application)),
         ("R;-;200;7;-;rbac_access_denied", 1, Some(Denied)),
+        ("C;;;;-;rbac_access_denied_matched_policy[none]", 1, Some(Denied)),
+        ("C;;;;-;rbac_access_denied_matched_policy[consul-removed-hosts]", 1, Some(HostRemoved)),
         ("R;-;504;;UT;response_timeout", 1, Some(RequestTimeout)),
         ("R;-;502;;UPE;reset{protocol_error}", 1, Some(Protocol)),
         ("R;-;503;;URX,UF;reset{connection_timeout}", 1, Some(ConnectTimeout)),

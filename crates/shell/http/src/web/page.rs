@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use model::Caller;
-use server::{QueryResult, ReadOptions};
+use model::{Caller, change::NOT_RECORDING, error_phrase::UNDECODABLE_REQUEST};
+use server::{QueryResult, ReadOptions, RpcError};
 use ui::{CONTENT_SECURITY_POLICY, Page, PageData, Shell, page::PageKind, report::ReportKind};
 
 use super::{UiRequest, blocked, report, visitor::UiCaller};
@@ -134,8 +134,22 @@ async fn query_exact_page(
     }
     tokio::select! {
         biased;
-        read = api.agent().cluster().query_page(caller, page, ReadOptions::default()) => Ok(read?),
+        read = api.agent().cluster().query_page(caller, page, ReadOptions::default()) => {
+            read.map_err(|error| page_error(&page.topic, error))
+        }
         () = api.stopping() => Err(HttpError::shutting_down()),
+    }
+}
+
+/// Replaces the decoding error of a server that is too old to know the page.
+fn page_error(topic: &PageKind, error: RpcError) -> HttpError {
+    match (topic, error) {
+        (PageKind::Changes, RpcError::InvalidRequest(text))
+            if text.contains(UNDECODABLE_REQUEST) =>
+        {
+            HttpError::internal(NOT_RECORDING)
+        }
+        (_, error) => error.into(),
     }
 }
 
@@ -153,4 +167,13 @@ fn html_reply(body: impl Into<Bytes>) -> Reply {
         .with_header("referrer-policy", "no-referrer")
         // Pages may contain KV values, which must not be cached on disk.
         .with_header("cache-control", "no-store")
+}
+
+#[test]
+fn changes_page_names_the_release_that_an_older_server_lacks() {
+    let undecodable = || RpcError::InvalidRequest(format!("{UNDECODABLE_REQUEST}: variant"));
+    assert_eq!(page_error(&PageKind::Changes, undecodable()).text, NOT_RECORDING);
+    assert_ne!(page_error(&PageKind::Changes, RpcError::NoLeader).text, NOT_RECORDING);
+    let search = PageKind::Search { includes_keys: false };
+    assert_ne!(page_error(&search, undecodable()).text, NOT_RECORDING);
 }

@@ -356,7 +356,7 @@ macro_rules! table {
             ServerNotChecked "server.not-checked" Unknown, "A server was not checked.", "Run `consul doctor` on that server.";
             AgentNotChecked "agent.not-checked" Unknown | Warning, "A client agent was not checked.", "Run `consul doctor` on that node.";
             MemberNotChecked "member.not-checked" Unknown, "The members of the gossip pool were not checked.", remedies::GRANT;
-            MeshNotChecked "mesh.not-checked" Warning | Unknown | Ok, "Proxies, peerings or calls were not checked. A warning if the token lacks a permission, or a proxy or server lacks support.", "Run `consul cluster login` and `consul doctor` on a server of the latest release, once there is a leader.";
+            MeshNotChecked "mesh.not-checked" Warning | Unknown | Ok, "Proxies, peerings or calls were not checked. A warning if they are outside a team's part, or a proxy or server lacks support.", "Run `consul cluster login` and `consul doctor` on a server of the latest release, once there is a leader.";
             DoctorHidden "doctor.hidden" Warning | Unknown | Broken, "There are findings that [a host's or a team's token](../diagnosis/cluster.md#run-it-with-acls) may not read.", "On a server, run `consul cluster login` and `consul doctor`.";
             GossipNotChecked "gossip.not-checked" Unknown | Ok | Warning, "The gossip keys were not checked.", "Run `consul keyring -list` with a token that has `keyring:read`.";
             DiskNotChecked "disk.not-checked" Unknown, "The free space of `data_dir` was not checked.", "Check that `data_dir` exists and that the agent's user may read it.";

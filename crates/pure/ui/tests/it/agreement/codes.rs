@@ -306,9 +306,12 @@ fn planned_work_without_calls_has_one_code_and_doctor_only_warns() {
 
         let diagnosis = diagnose(&sample, &row, false);
         assert_eq!(peerings::status(&diagnosis), Warning, "{diagnosis:?}");
-        // An idle upstream without an import keeps its released finding there.
-        let own = if fault == Fault::ScaledToZero { Code::ImportMissing } else { code.clone() };
-        assert_eq!(peerings::code(&diagnosis.findings[0]), own, "{diagnosis:?}");
+        assert_eq!(peerings::code(&diagnosis.findings[0]), code, "{diagnosis:?}");
+        if fault == Fault::ScaledToZero {
+            // Scripts depend on the released verdict and finding.
+            assert!(diagnosis.verdict.is_healthy(), "{diagnosis:?}");
+            assert!(diagnosis.findings.iter().any(|it| peerings::code(it) == Code::ImportMissing));
+        }
         let mut grouped = Causes::new(&[], &Support::default(), predictions(&sample), sample.now());
         grouped.groups[0].apply_trace(&hops);
         let first = surveyed(grouped, &row, &diagnosis);

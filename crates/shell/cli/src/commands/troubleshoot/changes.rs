@@ -77,7 +77,12 @@ impl Changes {
         if flag_or_env(&self.http.namespace, call.environment, "CONSUL_NAMESPACE").is_none() {
             request = request.override_query("ns", "*");
         }
-        let response = request.send_ok().await.context(CONTEXT)?;
+        let Some(response) = request.send_optional().await.context(CONTEXT)? else {
+            return Err(Failure::new(format!(
+                "{CONTEXT}: the agent does not support this command; upgrade it, or ask another \
+                 agent with -http-addr"
+            )));
+        };
         let list: RecentChanges = response.json().context(CONTEXT)?;
         let mut report = if self.format == "json" {
             Report::json(&response.value().context(CONTEXT)?, Layout::Compact)

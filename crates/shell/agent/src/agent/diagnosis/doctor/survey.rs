@@ -242,7 +242,8 @@ impl Survey<'_> {
         let mut findings = Vec::new();
         if proxies.iter().map(service_of).any(|it| is_own(&it) && is_hidden(&it)) {
             let cause = "the token needs service:read in every namespace";
-            findings.push(not_checked("some proxies and calls", cause));
+            findings
+                .push(not_checked("some proxies and calls", cause).with_status(Status::Unknown));
         }
         let mut status = Status::Ok;
         for pair in &traffic.pairs {
