@@ -1,6 +1,8 @@
 //! Faults on hosts from `init` and `join`, each repaired as its finding says.
 
 mod cluster;
+mod membership;
+mod peerings;
 mod planned;
 mod remedy;
 
@@ -10,9 +12,10 @@ use product_tests::hosts::{self, Host, TIMEOUT};
 use product_tests::poll;
 use serde_json::Value;
 
-use cluster::{Cluster, call, wait_for_calls};
+use cluster::{Cluster, call, start_agent, wait_for_calls};
 use remedy::Remedy;
 
+const DOCTOR: &str = "consul doctor -format=json";
 const API: &str = "consul connect run api -port 9001";
 const WEB: &str = "consul connect run web -upstream api:9100";
 const PEERED_WEB: &str = "consul connect run web -upstream peer:east/api:9100";
@@ -31,14 +34,14 @@ impl Scenario<'_> {
     /// Waits until the attempt fails, and `field` of the first finding contains `text`.
     #[track_caller]
     fn diagnose(self, field: &str, text: &str) -> Value {
-        let (cluster, line) = (self.clusters[0], "consul doctor -format=json");
+        let cluster = self.clusters[0];
         let found = poll::until(TIMEOUT, || {
             if (self.attempt)().is_ok() {
                 return Err("the fault has no effect".to_owned());
             }
             let output = match self.reader {
-                Some(host) => host.run(line),
-                None => cluster.server.run(&cluster.as_operator(line)),
+                Some(host) => host.run(DOCTOR),
+                None => cluster.server.run(&cluster.as_operator(DOCTOR)),
             };
             let first = output.json()["Findings"][0].clone();
             let is_expected = output.code == Some(1) && first[field].to_string().contains(text);
@@ -55,6 +58,21 @@ impl Scenario<'_> {
         remedy.run(self.clusters);
         let repaired = poll::until(TIMEOUT, self.attempt);
         repaired.unwrap_or_else(|error| panic!("{remedy:?} repairs nothing: {error}"));
+    }
+
+    /// Creates the token that `doctor` offers, and replaces the host's newest proxy. `start`
+    /// must register it again, because the registration has the deleted token.
+    #[track_caller]
+    fn replace_token(self, host: &Host, command: &str, start: &str) {
+        let printed = Remedy::offered(self.clusters[0], DOCTOR, command).run(self.clusters);
+        let secret = printed.lines().find_map(|line| line.strip_prefix("SecretID:")).unwrap();
+        host.write("new.token", secret.trim());
+        host.jobs().pop().unwrap().interrupt();
+        host.start(&format!("{start} -token-file new.token"));
+        // Calls alone prove too little, because they can succeed without a local gateway.
+        let proxies = self.clusters[0].as_operator("consul troubleshoot proxies -format=json");
+        self.clusters[0].server.eventually(&proxies, &host.name);
+        poll::until(TIMEOUT, self.attempt).unwrap();
     }
 }
 
@@ -80,6 +98,35 @@ fn printed_commands_repair_calls_within_a_cluster() {
             sidecar.process().send_signal("KILL").unwrap();
             calls.repair(&format!("connect proxy -proxy-id {service}-sidecar-proxy"));
         }
+
+        for dead_end in [
+            r#"Redirect { Service = "gone" }"#,
+            r#"DefaultSubset = "v2" Subsets { v2 { Filter = "Service.Meta.version == v2" } }"#,
+        ] {
+            east.write_config(&format!(r#"Kind = "service-resolver" Name = "api" {dead_end}"#));
+            calls.repair("config write");
+        }
+
+        for (host, service, start) in [(api, "api", API), (web, "web", WEB)] {
+            east.delete_tokens_of(service);
+            calls.replace_token(host, &format!("-service-identity={service}"), start);
+        }
+    });
+}
+
+#[test]
+fn printed_command_exports_to_a_partition() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &["api"]);
+        east.operate("consul partition create -name shop");
+        let (api, web) = (&east.clients[0], &network.host("shop"));
+        web.join(&east.join_token("-partition shop -service web"));
+        api.serve(9001);
+        api.start(API).wait_ready();
+        east.operate("consul intention create -allow shop/default/web default/default/api");
+        web.start("consul connect run web -upstream default/default/api:9100").wait_ready();
+        Scenario { clusters: &[&east], reader: None, attempt: &|| call(web) }
+            .repair("-consumer-partitions=shop");
     });
 }
 
@@ -130,6 +177,10 @@ fn printed_commands_repair_calls_between_peers() {
         west.operate("consul peering quota set -name east -max-instances 0");
         west.operate("consul peering resume -name east");
         calls.repair("peering quota set");
+
+        web.jobs().pop().unwrap().interrupt();
+        web.start(&format!("{WEB} -replace")).wait_ready();
+        calls.repair("-modify-index=0");
     });
 }
 
@@ -150,10 +201,18 @@ fn printed_command_starts_a_stopped_gateway() {
         // Without systemd, `join` stops the agent together with the gateway.
         let edge = &west.clients[1];
         edge.kill();
-        edge.start(&format!("consul agent -config-dir '{}'", edge.config_dir().display()));
+        start_agent(edge);
         edge.eventually(&west.as_operator("consul catalog nodes"), "edge");
-        Scenario { clusters: &[&west, &east], reader: None, attempt: &|| call(web) }
-            .repair("connect proxy -gateway mesh");
+        let calls = Scenario { clusters: &[&west, &east], reader: None, attempt: &|| call(web) };
+        calls.repair("connect proxy -gateway mesh");
+
+        let flags = "-gateway mesh -register -address";
+        let start = format!("consul connect proxy {flags} {}:8443", edge.address);
+        // The second repair finds the policy of the first.
+        for _ in 0..2 {
+            west.delete_tokens_of("mesh-gateway");
+            calls.replace_token(edge, "acl policy create", &start);
+        }
     });
 }
 

@@ -173,7 +173,11 @@ fn own_findings(probe: &Probe, asked: &str) -> Vec<Finding> {
 /// Replaces the commands of the agent `name` with the way to get them.
 fn withhold_commands(finding: &mut Finding, name: &str) {
     finding.remedy.clear_commands();
-    let referral = format!("For a command to paste, run `consul doctor` on {name}.");
+    let mut referral = format!("For a command to paste, run `consul doctor` on {name}.");
+    if finding.code == crate::report::Code::AgentTokenRejected {
+        // By default, it sends the host's agent token.
+        referral += " Give it an operator's token in CONSUL_HTTP_TOKEN.";
+    }
     finding.remedy.text = Vec::from_iter(finding.advice().into_iter().chain([referral])).join(" ");
 }
 

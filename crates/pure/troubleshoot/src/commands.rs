@@ -126,6 +126,7 @@ pub enum Command<'a> {
     /// Saves the exports in the file that [`Self::WriteExports`] reads.
     SaveExports(Scope<'a>),
     WriteExports(Scope<'a>),
+    /// Shows the policy instead if it exists, as it does after the repair of another gateway.
     CreatePolicy {
         scope: Scope<'a>,
         name: &'a str,
@@ -272,7 +273,10 @@ impl fmt::Display for Command<'_> {
             Self::WriteExports(scope) => format!("config write{scope} exports.json"),
             Self::CreatePolicy { scope, name, rules } => {
                 let [name, rules] = [name, rules].map(quoted);
-                format!("acl policy create{} -name={name} -rules={rules}", scope.joined())
+                let policy = format!("{} -name={name}", scope.joined());
+                format!(
+                    "acl policy create{policy} -rules={rules} || consul acl policy read{policy}"
+                )
             }
             Self::CreateToken { scope, services, policy } => {
                 let identities = services.iter().map(|it| optional("service-identity=", it));

@@ -46,6 +46,28 @@ impl Cluster {
         self.server.ok(&self.as_operator(line))
     }
 
+    #[track_caller]
+    pub(super) fn write_config(&self, hcl: &str) {
+        self.operate(&format!("echo '{hcl}' | consul config write -"));
+    }
+
+    /// Deletes the tokens that have an identity or a policy for the service or node `name`.
+    #[track_caller]
+    pub(super) fn delete_tokens_of(&self, name: &str) {
+        let tokens =
+            self.server.run(&self.as_operator("consul acl token list -format=json")).json();
+        let mut own = tokens.as_array().unwrap().clone();
+        own.retain(|it| {
+            it["ServiceIdentities"][0]["ServiceName"] == name
+                || it["NodeIdentities"][0]["NodeName"] == name
+                || it["Policies"][0]["Name"].as_str().is_some_and(|it| it.starts_with(name))
+        });
+        assert!(!own.is_empty(), "{name} has no token: {tokens}");
+        for token in own {
+            self.operate(&format!("consul acl token delete -accessor-id {}", token["AccessorID"]));
+        }
+    }
+
     /// Establishes a peering. `access` has flags of `generate-token`.
     pub(super) fn accept(&self, dialer: &Self, access: &str) {
         let token =
@@ -69,4 +91,9 @@ pub(super) fn wait_for_calls(host: &Host, port: u16) {
         if body.contains(&format!("port {port}")) { Ok(()) } else { Err(body) }
     };
     poll::until(TIMEOUT, || (0..16).try_for_each(attempt)).unwrap();
+}
+
+/// Starts only the agent, with the configuration from `init` or `join`.
+pub(super) fn start_agent(host: &Host) {
+    host.start(&format!("consul agent -config-dir '{}'", host.config_dir().display()));
 }

@@ -1,5 +1,7 @@
 //! Runs a finding's commands in the cluster, on the host and with the credential that it states.
 
+use product_tests::hosts::{Host, TIMEOUT};
+use product_tests::poll;
 use serde_json::Value;
 
 use super::cluster::Cluster;
@@ -14,7 +16,6 @@ pub(super) struct Remedy {
 
 impl Remedy {
     pub(super) fn of(finding: &Value) -> Self {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         Self {
             peer: text(&finding["Actor"]),
             host: text(&finding["Host"]),
@@ -23,8 +24,46 @@ impl Remedy {
         }
     }
 
-    /// Runs every command. The first of `clusters` has reported the finding.
-    pub(super) fn run(&self, clusters: &[&Cluster]) {
+    /// Returns the first finding, or step of `peering doctor`, that has `command`.
+    fn find(report: &Value, command: &str) -> Option<Self> {
+        let mut own = Self::of(report);
+        if report["Purpose"].is_string() {
+            own.peer = text(&report["Peer"]);
+            own.commands = vec![text(&report["Command"])];
+        }
+        match report {
+            _ if own.commands.iter().any(|it| it.contains(command)) => Some(own),
+            Value::Array(items) => items.iter().find_map(|it| Self::find(it, command)),
+            Value::Object(fields) => fields.values().find_map(|it| Self::find(it, command)),
+            _ => None,
+        }
+    }
+
+    /// Repeats an operator's `report`, which prints JSON, until it offers `command`.
+    #[track_caller]
+    pub(super) fn offered(cluster: &Cluster, report: &str, command: &str) -> Self {
+        Self::offered_on(&cluster.server, &cluster.as_operator(report), command)
+    }
+
+    #[track_caller]
+    pub(super) fn offered_on(host: &Host, report: &str, command: &str) -> Self {
+        let found = poll::until(TIMEOUT, || {
+            let output = host.run(report);
+            Self::find(&output.json(), command).ok_or_else(|| output.text())
+        });
+        found.unwrap_or_else(|last| panic!("no finding offers {command:?}: {last}"))
+    }
+
+    /// Fills in a placeholder that the report explains.
+    pub(super) fn with(mut self, placeholder: &str, value: &str) -> Self {
+        for command in &mut self.commands {
+            *command = command.replace(placeholder, value);
+        }
+        self
+    }
+
+    /// Runs every command, and returns their output. The first of `clusters` has reported them.
+    pub(super) fn run(&self, clusters: &[&Cluster]) -> String {
         let cluster = match self.peer.as_str() {
             "" => clusters.first(),
             peer => clusters[1..].iter().find(|it| it.name == peer),
@@ -45,6 +84,7 @@ impl Remedy {
         if needs_login {
             host.ok("consul cluster login");
         }
+        let mut printed = String::new();
         for command in &self.commands {
             let line = if needs_variable { cluster.as_operator(command) } else { command.clone() };
             if command.starts_with("consul connect proxy") {
@@ -57,9 +97,15 @@ impl Remedy {
             let is_report = reports.iter().any(|start| command.starts_with(start));
             let has_run = output.code == Some(0) || (is_report && output.code == Some(1));
             assert!(has_run, "`{command}` on {} ({credential}): {}", host.name, output.text());
+            printed += &output.stdout;
         }
         if needs_login {
             host.ok("rm .config/consul/tokens/login.token");
         }
+        printed
     }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
 }

@@ -200,7 +200,7 @@ fn commands_of_other_agents_are_not_offered() {
     assert_eq!(findings[0].remedy.commands(), ["consul members"]);
     assert_eq!(findings[0].remedy.host, "s1");
     assert!(findings[1].remedy.commands().is_empty());
-    assert!(findings[1].remedy.text.ends_with("run `consul doctor` on s2."));
+    assert!(findings[1].remedy.text.contains("`consul doctor` on s2. Give it an operator's"));
 }
 
 #[test]

@@ -127,7 +127,12 @@ impl Cause {
 
     pub const fn advice(self) -> &'static str {
         match self {
-            Self::ServicePermission | Self::UnknownToken => {
+            Self::UnknownToken => {
+                "Its token was rejected. Create one with the identity of its own service, and \
+                 restart it with that SecretID in -token-file. If the old token registered it, \
+                 register it again, as `consul connect run` and a gateway's -register do."
+            }
+            Self::ServicePermission => {
                 "Its token was rejected. Create one with the identity of its own service, and \
                  restart it with that SecretID in -token-file."
             }

@@ -137,7 +137,9 @@ fn every_typed_command_parses() {
     for command in commands {
         let count = match command {
             Command::TestPort { .. } => 0,
-            Command::SetDnsToken(_) | Command::SetAgentToken { .. } => 2,
+            Command::SetDnsToken(_)
+            | Command::SetAgentToken { .. }
+            | Command::CreatePolicy { .. } => 2,
             _ => 1,
         };
         assert_eq!(parse(&command.to_string()), Ok(count), "{command}");

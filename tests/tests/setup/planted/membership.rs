@@ -1,0 +1,81 @@
+//! Printed commands that give a host its access, or end it.
+
+use product_tests::hosts;
+
+use super::DOCTOR;
+use super::cluster::{Cluster, start_agent};
+use super::remedy::Remedy;
+
+#[test]
+fn printed_commands_repair_and_remove_clients() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &["web"]);
+        let web = &east.clients[0];
+        let follow = |report: &str, command: &str| {
+            Remedy::offered(&east, report, command).run(&[&east]);
+        };
+        east.delete_tokens_of(&web.name);
+        Remedy::offered_on(web, &east.as_operator(DOCTOR), "set-agent-token agent").run(&[&east]);
+        // The new token must outlast a reload, which reads the deleted one again.
+        web.ok(&east.as_operator("consul reload"));
+        east.server.eventually(&east.as_operator("consul doctor"), "");
+
+        let [retired, late] = network.hosts(["retired", "late"]);
+        let token = east.join_token("-service api -uses 2");
+        retired.join(&token);
+        let removal =
+            "consul cluster remove -format=json -wait 0s -force -keep-connections retired";
+        for command in ["cluster token revoke", "cluster remove"] {
+            follow(removal, command);
+            let report = east.operate(removal);
+            assert!(!report.contains(command), "{report}");
+        }
+        late.fails(&format!("consul cluster join {token}"));
+
+        web.kill();
+        follow(DOCTOR, "force-leave");
+        let count = format!("echo left: $(consul catalog nodes | grep -c {})", web.name);
+        east.server.eventually(&east.as_operator(&count), "left: 0");
+    });
+}
+
+#[test]
+fn printed_commands_complete_the_removal_of_a_server() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &[]);
+        let servers = network.hosts(["removed", "wiped", "gone"]);
+        for host in &servers {
+            host.extra_hcl(r#"performance { leave_drain_time = "1ms" }"#);
+            host.join(&east.join_token("-role server"));
+            host.ok("consul cluster login");
+            host.ok("consul leave");
+            host.jobs()[0].wait();
+        }
+        let [removed, wiped, _] = &servers;
+        let follow = |report: &str, command: &str| {
+            Remedy::offered(&east, report, command).run(&[&east]);
+        };
+
+        let login = removed.ok("cat .config/consul/tokens/login.token");
+        let read = format!("consul acl token read -self -token {}", login.trim());
+        east.server.ok(&read);
+        follow("consul cluster remove -format=json -wait 0s removed", "acl token delete");
+        east.server.fails(&read);
+
+        // The rotation of the agent CA waits for the other two. One returns at a new address.
+        wiped.add_interface("eth1", "10.0.0.99/24");
+        wiped.ok("ip address flush dev eth0");
+        let config = wiped.config_dir().join("cluster.hcl");
+        wiped.ok(&format!("sed -i s/{}/10.0.0.99/g '{}'", wiped.address, config.display()));
+        wiped.ok(&format!("cd '{}' && rm -r raft node-id", wiped.data_dir().display()));
+        let keyring = "serf/local.keyring";
+        std::fs::copy(east.server.data_dir().join(keyring), wiped.data_dir().join(keyring))
+            .unwrap();
+        start_agent(wiped);
+        follow(DOCTOR, "approve-peer");
+        east.server.eventually(&east.as_operator("consul operator raft list-peers"), "wiped");
+
+        follow(DOCTOR, "cluster remove -partition default gone");
+        east.operate("consul cluster rotate-ca");
+    });
+}

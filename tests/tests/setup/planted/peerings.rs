@@ -1,0 +1,71 @@
+//! The steps of `peering doctor`, from a peering's creation to its deletion.
+
+use product_tests::hosts;
+
+use super::cluster::{Cluster, start_agent};
+use super::remedy::Remedy;
+
+const DOCTOR: &str = "consul peering doctor -format=json";
+
+#[test]
+fn printed_steps_create_repair_and_delete_a_peering() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &[]);
+        let west = Cluster::create(network, "west", &[]);
+        let in_east = |command: &str| Remedy::offered(&east, DOCTOR, command).run(&[&east, &west]);
+        let in_west = |command: &str| {
+            Remedy::offered(&west, DOCTOR, command).with("NAME", "west").run(&[&west, &east])
+        };
+        let expect_import = |service: &str| {
+            let line = west.as_operator("consul peering doctor -name east");
+            west.server.eventually(&line, &format!("{service}.service."));
+        };
+        let register = |name: &str| east.operate(&format!("consul services register -name {name}"));
+        let export = |name: &str| {
+            east.operate(&format!("consul services export -name {name} -consumer-peers west"));
+        };
+
+        register("api");
+        export("api");
+        west.server.write("token", &in_east("peering generate-token"));
+        in_east("peering establish");
+        expect_import("api");
+
+        register("billing");
+        export("biling");
+        in_east("services export");
+        expect_import("billing");
+        in_east("> exports.json");
+        let mut entry = east.server.run("cat exports.json").json();
+        entry["Services"].as_array_mut().unwrap().retain(|it| it["Name"] != "biling");
+        east.server.write("exports.json", &entry.to_string());
+        in_east("config write");
+        east.server.eventually(&east.as_operator("consul peering doctor"), "2 services");
+
+        for (service, limit) in [("cart", "-name east -max-bytes"), ("db", "-total -max-instances")]
+        {
+            west.operate(&format!("consul peering quota set {limit} 0"));
+            register(service);
+            export(service);
+            in_west(limit);
+            expect_import(service);
+        }
+
+        east.server.kill();
+        let retry = Remedy::offered(&west, DOCTOR, "peering retry");
+        start_agent(&east.server);
+        east.server.eventually(&east.as_operator("consul peering list"), "west");
+        retry.run(&[&west, &east]);
+        expect_import("api");
+
+        east.operate("consul peering delete -name west");
+        in_west("> token");
+        west.server.write("token", &east.server.ok("cat token"));
+        in_west("peering establish");
+        expect_import("api");
+
+        east.operate("consul peering delete -name west");
+        in_west("peering delete");
+        west.server.eventually(&west.as_operator("consul peering list -format=json"), "[]");
+    });
+}
