@@ -93,6 +93,9 @@ fn one_flag_serves_the_ui_and_metrics_over_https() {
         let certificate = server.ok(&format!("cat {CERTIFICATE}"));
         assert!(!certificate.contains("PRIVATE"));
         assert!(!server.ok("consul cluster init -https").contains("done "));
+        assert!(!server.ok("consul cluster join -https").contains("done "));
+        let error = server.fails(&format!("consul cluster join -https {}", tokens[0]));
+        assert!(error.contains("omit it") && !error.contains("start over"), "{error}");
         assert_eq!(server.ok(&format!("cat {CERTIFICATE}")), certificate);
     });
 }

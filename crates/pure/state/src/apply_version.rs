@@ -34,6 +34,9 @@ pub const RUNNING_TIME_VERSION: u32 = 10;
 /// First version in which a removal by a partition's administrator is confined to that partition.
 pub(crate) const CONFINED_REMOVALS_VERSION: u32 = 10;
 
+/// First version in which a host takes one use of a join token for all of the token's services.
+pub(crate) const JOIN_USE_PER_HOST_VERSION: u32 = 10;
+
 /// First version with peering terms, and with peering tokens that expire.
 pub const TERMS_VERSION: u32 = 9;
 

@@ -476,7 +476,7 @@ pub enum Command {
 /// A change to the services of a host.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum HostServiceChange {
-    /// Stores a service's ACL token, and counts a use of the join token that permits the service.
+    /// Stores a service's ACL token, and counts the host's use of the join token that permits it.
     Add { join_token: Str, secret_hash: Str, token: Box<ProposedToken> },
     /// Deletes the ACL tokens of a service, which is named as `NAME` or `NAMESPACE/NAME`.
     Drop(Str),

@@ -4,7 +4,7 @@ mod read;
 
 use std::{fmt, str::FromStr, time::Duration};
 
-pub use read::parse;
+pub use read::{parse, parse_with_days};
 
 const MICROSECOND: u64 = 1_000;
 const MILLISECOND: u64 = 1_000_000;

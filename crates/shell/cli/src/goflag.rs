@@ -135,6 +135,17 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::OptionalDuration(target), name, "duration", doc);
     }
 
+    /// Binds a duration flag that also accepts days, such as `7d`. It is for the flags that Consul
+    /// does not have.
+    pub fn duration_with_days(
+        &mut self,
+        target: &'a mut Option<GoDuration>,
+        name: &'static str,
+        doc: &'static str,
+    ) {
+        self.bind(Target::DurationWithDays(target), name, "duration", doc);
+    }
+
     /// Binds a repeatable `key=value` flag. The last value for a key wins.
     pub fn pairs(
         &mut self,

@@ -9,7 +9,10 @@ use model::{
 };
 
 use super::{acl, hosts, join, transaction::Transaction};
-use crate::{ApplyError, Reply, Store, command::HostServiceChange, keys::acl_key};
+use crate::{
+    ApplyError, Reply, Store, apply_version::JOIN_USE_PER_HOST_VERSION, command::HostServiceChange,
+    keys::acl_key,
+};
 
 /// Lists the host's ACL tokens for `purpose` that were not deleted, the current one first.
 pub fn valid_tokens<'h>(
@@ -34,10 +37,20 @@ pub fn authenticate<'s>(
     })
 }
 
-/// Checks that a join token lets a host of `partition` have an ACL token for `purpose`.
+/// Returns `true` if the use that `host` has already taken of the join token `id` covers `purpose`.
+///
+/// It does not cover a service that the host has had before. Otherwise a used-up join token could
+/// replace an ACL token that an operator has deleted.
+fn is_counted(store: &Store, host: &JoinedHost, id: &str, purpose: &TokenPurpose) -> bool {
+    store.apply_version >= JOIN_USE_PER_HOST_VERSION
+        && host.service_join_tokens.iter().any(|used| **used == *id)
+        && matches!(purpose, TokenPurpose::Service(it) if !hosts::may_have_had(host, it))
+}
+
+/// Checks that a join token lets `host` have an ACL token for `purpose`.
 pub fn check_join_token(
     store: &Store,
-    partition: &Str,
+    host: &JoinedHost,
     id: &str,
     secret_hash: &str,
     purpose: &TokenPurpose,
@@ -47,12 +60,14 @@ pub fn check_join_token(
     match token.status(now) {
         JoinTokenStatus::Revoked => return Err(JoinError::Revoked),
         JoinTokenStatus::Expired => return Err(JoinError::Expired { at: token.expiration_time }),
-        JoinTokenStatus::Used => return Err(JoinError::Used { uses: token.uses }),
-        JoinTokenStatus::Active => {}
+        JoinTokenStatus::Used if !is_counted(store, host, id, purpose) => {
+            return Err(JoinError::Used { uses: token.uses });
+        }
+        JoinTokenStatus::Used | JoinTokenStatus::Active => {}
     }
     let is_listed = matches!(purpose, TokenPurpose::Service(it) if token.services.contains(it));
     // A server's token is refused, so that this use cannot take the place of a planned server.
-    if is_listed && token.partition == *partition && token.role == JoinRole::Client {
+    if is_listed && token.partition == host.partition && token.role == JoinRole::Client {
         return Ok(());
     }
     Err(JoinError::Invalid("the join token is for another role, partition or service".to_owned()))
@@ -73,8 +88,10 @@ pub(super) fn apply(
             if !valid_tokens(tx.store, &host, purpose).is_empty() {
                 return Ok(Reply::Done);
             }
-            check_join_token(tx.store, partition, join_token, secret_hash, purpose, tx.now())?;
-            join::update_token(tx, partition, join_token, |token| token.used += 1);
+            check_join_token(tx.store, &host, join_token, secret_hash, purpose, tx.now())?;
+            if !is_counted(tx.store, &host, join_token, purpose) {
+                join::update_token(tx, partition, join_token, |token| token.used += 1);
+            }
             hosts::record_join_token(tx.store, &mut host, join_token);
             let node = host.node.clone();
             hosts::put(tx, join::host_key(partition, &node), host);

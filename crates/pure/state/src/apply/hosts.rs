@@ -71,6 +71,11 @@ pub fn strays(store: &Store, partition: &str, node: &str, is_confined: bool) -> 
     store.services.range(&prefix).filter_map(describe).take(MAX_STRAYS).collect()
 }
 
+/// Returns `true` if `host` has had a token for `service`, or if its record is too full to tell.
+pub(super) fn may_have_had(host: &JoinedHost, service: &Str) -> bool {
+    host.services.names.contains(service) || host.services.names.len() >= MAX_CERTIFIED_SERVICES
+}
+
 /// Records a further join token that `host` has used, so that its removal can report that token.
 pub(super) fn record_join_token(store: &Store, host: &mut JoinedHost, token_id: &Str) {
     // Drop the IDs of deleted join tokens, which bounds the list.

@@ -8,6 +8,7 @@ mod churn;
 mod config_growth;
 mod feed;
 mod growth;
+mod host_services;
 mod imports;
 mod invariants;
 mod mesh_invariants;

@@ -10,6 +10,18 @@ const MAX_MAGNITUDE: u64 = 1 << 63;
 ///
 /// Numbers may have a fraction (`1.5h`, `.5s`). Precision beyond nanoseconds is truncated.
 pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
+    parse_with_units(text, unit_nanos)
+}
+
+/// Like [`parse`], but also accepts the unit `d` (24 hours), which Go does not have.
+pub fn parse_with_days(text: &str) -> Result<GoDuration, DurationError> {
+    parse_with_units(text, |name| if name == "d" { Some(24 * HOUR) } else { unit_nanos(name) })
+}
+
+fn parse_with_units(
+    text: &str,
+    unit_nanos: fn(&str) -> Option<u64>,
+) -> Result<GoDuration, DurationError> {
     let invalid = || DurationError::Invalid(text.to_owned());
     let (negative, mut rest) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),

@@ -100,3 +100,14 @@ proptest! {
         let _ = parse(&text);
     }
 }
+
+#[test]
+fn days_are_accepted_only_on_request() {
+    for (days, hours) in [("7d", "168h"), ("1.5d", "36h"), ("-1d2h", "-26h")] {
+        assert_eq!(parse_with_days(days), Ok(parse(hours).unwrap()));
+        assert!(parse(days).is_err(), "{days}");
+    }
+    for text in ["d", "7", "7days", "106752d"] {
+        assert!(parse_with_days(text).is_err(), "{text}");
+    }
+}

@@ -3,7 +3,8 @@
 use super::{
     HclError, HclErrorKind, Position,
     cursor::Cursor,
-    heredoc, number, quoted,
+    heredoc::{self, PaddedMarker},
+    number, quoted,
     token::{Kind, Token},
 };
 
@@ -11,19 +12,20 @@ use super::{
 #[derive(Debug)]
 pub(super) struct Lexer<'a> {
     cursor: Cursor<'a>,
+    padded: PaddedMarker,
     peeked: Option<Token<'a>>,
 }
 
 impl<'a> Lexer<'a> {
-    pub(super) fn new(text: &'a str) -> Self {
-        Self { cursor: Cursor::new(text), peeked: None }
+    pub(super) fn new(text: &'a str, padded: PaddedMarker) -> Self {
+        Self { cursor: Cursor::new(text), padded, peeked: None }
     }
 
     /// Returns the next token without consuming it.
     pub(super) fn peek(&mut self) -> Result<&Token<'a>, HclError> {
         let token = match self.peeked.take() {
             Some(token) => token,
-            None => scan(&mut self.cursor)?,
+            None => scan(&mut self.cursor, self.padded)?,
         };
         Ok(self.peeked.insert(token))
     }
@@ -32,19 +34,19 @@ impl<'a> Lexer<'a> {
     pub(super) fn next(&mut self) -> Result<Token<'a>, HclError> {
         match self.peeked.take() {
             Some(token) => Ok(token),
-            None => scan(&mut self.cursor),
+            None => scan(&mut self.cursor, self.padded),
         }
     }
 }
 
-fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
+fn scan<'a>(cursor: &mut Cursor<'a>, padded: PaddedMarker) -> Result<Token<'a>, HclError> {
     skip_whitespace_and_comments(cursor)?;
     let position = cursor.position();
     let start = cursor.rest();
     let kind = match cursor.peek() {
         None => Kind::EndOfFile,
         Some('"') => Kind::String(quoted::parse(cursor)?),
-        Some('<') => Kind::Heredoc(heredoc::parse(cursor)?),
+        Some('<') => Kind::Heredoc(heredoc::parse(cursor, padded)?),
         Some(_) if number::starts_with_number(start) => number::scan(cursor)?,
         Some(first) if starts_identifier(first) => scan_identifier(cursor),
         Some(first) => {
@@ -108,8 +110,7 @@ fn starts_identifier(c: char) -> bool {
     c == '_' || c.is_alphabetic()
 }
 
-/// Returns the error for an illegal character, with a hint for typographic quotes and no-break
-/// spaces.
+/// Returns the error that names an illegal character, with a hint for those that are often pasted.
 fn illegal_char_error(c: char, position: Position) -> HclError {
     let message = match c {
         '\0' => return position.error("unexpected null character (0x00)"),
@@ -119,7 +120,11 @@ fn illegal_char_error(c: char, position: Position) -> HclError {
         '„' => "illegal char: „ is a typographic quote; write \"",
         '‘' => "illegal char: ‘ is a typographic quote; write \"",
         '’' => "illegal char: ’ is a typographic quote; write \"",
-        _ => return position.error("illegal char"),
+        '`' => "illegal char: ` is a backtick; remove the code fence, or write \"",
+        '\u{feff}' => "illegal char: byte order mark; save the file without one",
+        _ if c.is_ascii_graphic() => return position.error(format!("illegal char: {c}")),
+        // Other characters may be invisible, or change how a terminal shows the message.
+        _ => return position.error(format!("illegal char: U+{:04X}", u32::from(c))),
     };
     position.error(message).with_kind(HclErrorKind::LookalikeCharacter)
 }

@@ -5,13 +5,23 @@ use serde_json::{Map, Value};
 use super::{
     HclError, HclErrorKind, KeyPositions, MAX_DEPTH, Position,
     fold::{self, Item},
+    heredoc::PaddedMarker,
     lexer::Lexer,
     token::{Kind, Token},
 };
 
 /// Parses an HCL document into an object and its key positions.
 pub(super) fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
-    let mut parser = Parser { lexer: Lexer::new(text), depth: 0 };
+    // Consul's reading comes first, so that a document that Consul accepts keeps its meaning.
+    parse_as(text, PaddedMarker::IsText).or_else(|strict| {
+        // If both readings fail, report the one that got further.
+        parse_as(text, PaddedMarker::Closes)
+            .map_err(|lenient| std::cmp::max_by_key(strict, lenient, |it| (it.line, it.column)))
+    })
+}
+
+fn parse_as(text: &str, padded: PaddedMarker) -> Result<(Value, KeyPositions), HclError> {
+    let mut parser = Parser { lexer: Lexer::new(text, padded), depth: 0 };
     let mut positions = KeyPositions::default();
     let object = parser.parse_items(false, &mut positions)?;
     Ok((Value::Object(object), positions))

@@ -179,6 +179,23 @@ fn heredocs() {
 }
 
 #[test]
+fn padded_marker_closes_a_heredoc_only_if_the_document_would_fail() {
+    for (text, expected) in [
+        ("a = <<E\nx\nE \t\nb = 1", json!({ "a": "x\n", "b": 1 })),
+        ("a = <<-E\r\n  x\r\n  E \r\n", json!({ "a": "x\n" })),
+        ("a = <<E\nE \nE\n", json!({ "a": "E \n" })),
+        ("a = [<<E\nx\nE \n]\nb = <<E\ny\nE\n", json!({ "a": ["x\n"], "b": "y\n" })),
+    ] {
+        assert_eq!(parse_ok(text), expected, "{text}");
+    }
+    assert_eq!(parse_error("a = <<E\nE \n;\n"), "At 3:1: illegal char: ;");
+    assert_eq!(
+        items::parse("a = <<E\nE \nb = 1\n").unwrap_err().to_string(),
+        "At 2:3: heredoc not terminated: remove the spaces after the closing marker"
+    );
+}
+
+#[test]
 fn errors_match_upstream_message_and_position() {
     for (text, expected) in [
         ("Kind = \"exported-services\nName = 1\n", "At 1:26: literal not terminated"),
@@ -206,11 +223,13 @@ fn errors_match_upstream_message_and_position() {
         ("a = [1 2]", "At 1:8: error parsing list, expected comma or list end, got: NUMBER"),
         ("a = [b]", "At 1:6: string must be quoted: \"b\""),
         ("a = [", "At 1:6: unexpected token while parsing list: EOF"),
-        ("a = 1; b = 2", "At 1:6: illegal char"),
+        ("a = 1; b = 2", "At 1:6: illegal char: ;"),
+        ("a = \u{202e}", "At 1:5: illegal char: U+202E"),
+        ("```hcl", "At 1:1: illegal char: ` is a backtick; remove the code fence, or write \""),
         ("a = “b”", "At 1:5: illegal char: “ is a typographic quote; write \""),
         ("a\u{a0}= 1", "At 1:2: illegal char: no-break space; use a regular space"),
         ("é = 1\n\0", "At 2:1: unexpected null character (0x00)"),
-        ("\u{feff}a = 1", "At 1:1: illegal char"),
+        ("\u{feff}a = 1", "At 1:1: illegal char: byte order mark; save the file without one"),
         ("/a", "At 1:1: expected '/' for comment"),
         ("/* x", "At 1:5: comment not terminated"),
     ] {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use syntax::{
-    duration::GoDuration,
+    duration::{GoDuration, parse_with_days},
     strconv::{parse_bool, quote},
 };
 
@@ -18,11 +18,13 @@ pub(super) enum Target<'a> {
     OptionalSwitch(&'a mut Option<bool>),
     OptionalUint(&'a mut Option<u64>),
     OptionalDuration(&'a mut Option<GoDuration>),
+    DurationWithDays(&'a mut Option<GoDuration>),
     Pairs(&'a mut BTreeMap<String, String>),
     List(&'a mut Vec<String>),
 }
 
 const PARSE_ERROR: &str = "parse error";
+const NOT_A_DURATION: &str = "give a duration such as 90s, 15m, 12h or 7d";
 const OUT_OF_RANGE: &str = "value out of range";
 
 impl Target<'_> {
@@ -54,6 +56,9 @@ impl Target<'_> {
             Self::OptionalSwitch(target) => **target = Some(parse_bool(arg).ok_or(PARSE_ERROR)?),
             Self::OptionalUint(target) => **target = Some(parse_uint(arg)?),
             Self::OptionalDuration(target) => **target = Some(parse_duration(arg)?),
+            Self::DurationWithDays(target) => {
+                **target = Some(parse_with_days(arg).map_err(|_| NOT_A_DURATION)?);
+            }
             Self::Pairs(target) => {
                 let (key, value) = arg
                     .split_once('=')

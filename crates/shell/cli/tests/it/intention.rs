@@ -92,6 +92,23 @@ fn replace_adds_one_source_to_a_config_entry() {
 }
 
 #[test]
+fn create_adds_a_source_to_a_config_entry_but_overwrites_none() {
+    let denial = json!({ "SourceName": "a", "DestinationName": "b", "Action": "deny" });
+    let server = MockServer::start(vec![
+        MockResponse::new("POST", INTENTIONS_PATH, 500, "cannot use legacy intention API"),
+        MockResponse::new("GET", EXACT_PATH, 404, "Intention not found"),
+        MockResponse::get(EXACT_PATH, denial),
+        MockResponse::put(EXACT_PATH, true),
+    ]);
+    let create = || run_intention(&CliRunner::against(&server), &["create", "a", "b"]);
+    assert_eq!(create(), success("Created: a => b (allow)\n"));
+    assert_eq!(server.request_lines()[2], format!("PUT {EXACT_PATH}?destination=b&source=a"));
+    let repeated = create();
+    assert!(repeated.exit == 1 && repeated.stderr.contains("add -replace"), "{repeated:?}");
+    assert_eq!(server.request_lines().len(), 5);
+}
+
+#[test]
 fn replace_keeps_l7_permissions() {
     let row = json!({ "SourceName": "a", "DestinationName": "b", "Permissions": [{}] });
     let server = MockServer::start(vec![MockResponse::get(EXACT_PATH, row)]);
@@ -187,6 +204,7 @@ fn creates_intention_with_peer_source() {
         MockResponse::post(INTENTIONS_PATH, json!({ "ID": "x" })),
         MockResponse::new("POST", INTENTIONS_PATH, 500, legacy_error),
         MockResponse::new("POST", INTENTIONS_PATH, 500, "duplicate intention found: web => db"),
+        MockResponse::new("GET", EXACT_PATH, 404, "Intention not found"),
         MockResponse::put(EXACT_PATH, true),
     ]);
     let run = CliRunner::against(&server);
@@ -200,7 +218,7 @@ fn creates_intention_with_peer_source() {
     });
     assert_eq!(server.requests()[0].json(), body);
     assert_eq!(
-        server.request_lines()[2],
+        server.request_lines()[3],
         format!("PUT {EXACT_PATH}?destination=db&source=peer%3Aeast%2Fweb")
     );
     assert_eq!(create().exit, 1);
@@ -209,7 +227,7 @@ fn creates_intention_with_peer_source() {
         remote.exit == 1 && remote.stderr.contains("create the intention in that cluster"),
         "{remote:?}"
     );
-    assert_eq!(server.request_lines().len(), 4);
+    assert_eq!(server.request_lines().len(), 5);
 }
 
 #[test]

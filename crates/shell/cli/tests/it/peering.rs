@@ -174,6 +174,32 @@ fn generate_token_sends_all_flags() {
     assert_eq!(run.consul(&line), failure(1, text));
 }
 
+#[test]
+fn generate_token_names_the_dialed_addresses_on_stderr() {
+    let token = model::PeeringToken {
+        server_addresses: vec!["10.0.0.5:8503".into()],
+        manual_server_addresses: vec!["lb.example:443".into(), "192.0.2.1:8502".into()],
+        ..Default::default()
+    };
+    let token = token.encode();
+    let response = MockResponse::post("/v1/peering/token", json!({ "PeeringToken": token }));
+    let server = MockServer::start(vec![response]);
+    let outcome = CliRunner::against(&server).consul(&["peering", "generate-token", "-name=c"]);
+    let stderr = "Firewalls must let c connect to lb.example:443 or 192.0.2.1:8502 (TCP).\n".into();
+    assert_eq!(outcome, crate::run::Outcome { stderr, ..success(&format!("{token}\n")) });
+}
+
+#[test]
+fn only_our_own_duration_flags_accept_days() {
+    let response = json!({ "PeeringToken": "abc=", "ExpiresAt": "2030-01-08T00:00:00Z" });
+    let server = MockServer::start(vec![MockResponse::post("/v1/peering/token", response)]);
+    let run = CliRunner::against(&server);
+    assert_eq!(run.consul(&["peering", "generate-token", "-name=c", "-expires-in=7d"]).exit, 0);
+    assert_eq!(last_body(&server)["ExpiresIn"], "168h0m0s");
+    let outcome = run.consul(&["acl", "token", "create", "-expires-ttl=7d"]);
+    assert!(outcome.stderr.contains("parse error"), "{outcome:?}");
+}
+
 /// Scripts read the token from stdout, so the warning must go to stderr.
 #[test]
 fn generate_token_warning_goes_to_stderr() {

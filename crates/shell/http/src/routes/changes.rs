@@ -37,7 +37,7 @@ fn parse_since(text: &str, now: Timestamp) -> Option<Timestamp> {
     if text.is_empty() {
         return Some(Timestamp::default());
     }
-    match text.parse::<GoDuration>() {
+    match syntax::duration::parse_with_days(text) {
         Ok(GoDuration(age)) => (age > 0).then_some(Timestamp(now.0.saturating_sub(age))),
         Err(_) => gotime::parse_rfc3339(text).ok().map(Timestamp),
     }

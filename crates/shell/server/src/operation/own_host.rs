@@ -160,15 +160,8 @@ fn propose(
             "{error}; create one on a server with `consul cluster token create -service SERVICE`"
         ))
     };
-    host_services::check_join_token(
-        &store,
-        &host.partition,
-        id,
-        &secret_hash,
-        purpose,
-        time.latest,
-    )
-    .map_err(rejected)?;
+    host_services::check_join_token(&store, host, id, &secret_hash, purpose, time.latest)
+        .map_err(rejected)?;
     state::join::check_tenancies(&store, &host.partition, std::slice::from_ref(purpose))?;
     let datacenter = replica.options().datacenter.clone();
     let identity = NodeIdentity { node_name: host.node.as_shared().clone(), datacenter };

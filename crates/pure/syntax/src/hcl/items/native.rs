@@ -6,6 +6,7 @@ use super::{Document, Item, MAX_KEYS, Node, too_deep_error, too_many_keys_error}
 use crate::hcl::{
     HclError, HclErrorKind, MAX_DEPTH, Position,
     cursor::Cursor,
+    heredoc::PaddedMarker,
     lexer::Lexer,
     parser::{key_text, keys},
     token::{Kind, Token},
@@ -15,7 +16,9 @@ use crate::hcl::{
 const RESERVED_CHARS: [char; 2] = ['\0', '\u{e123}'];
 
 pub(super) fn parse(text: &str) -> Result<Document, HclError> {
-    let mut parser = Parser { text, lexer: Lexer::new(text), document: Document::default() };
+    // A policy is stored as text, which Consul's agents and earlier releases must also parse.
+    let lexer = Lexer::new(text, PaddedMarker::IsText);
+    let mut parser = Parser { text, lexer, document: Document::default() };
     let items = parser.parse_items(0)?;
     let mut document = Document { items, ..parser.document };
     if text.contains(RESERVED_CHARS) {

@@ -112,6 +112,11 @@ impl Subcommand for Init {
 }
 
 impl Init {
+    /// Returns the command that repeats the set-up of the first server.
+    pub(super) fn repeat(shared: SetupFlags) -> Self {
+        Self { shared, ..Self::default() }
+    }
+
     /// Validates the flags, and returns the number of servers.
     fn normalize(&mut self) -> Result<u32, Failure> {
         self.datacenter.make_ascii_lowercase();

@@ -5,6 +5,7 @@ use model::{Secret, Timestamp};
 use syntax::shell::quoted;
 use troubleshoot::report::{Code, Finding};
 
+use super::init::Init;
 use super::local_agent::{LocalAgent, missing_servers};
 use super::network;
 use super::pinned_client::PinnedClient;
@@ -61,6 +62,11 @@ impl Subcommand for Join {
         let token = self.read_token(call)?;
         let mut setup = Setup::open(&self.shared, call.environment)?;
         let earlier = setup.record.identity.clone();
+        if token.is_none() && earlier.as_ref().is_some_and(|it| it.joined_with.is_none()) {
+            // Release the lock on the data directory, which `init` takes again.
+            drop(setup);
+            return Box::pin(Init::repeat(self.shared).run(call)).await;
+        }
         setup
             .outcome
             .step(earlier.is_none(), "Exchange the join token for this host's credentials");
@@ -110,10 +116,10 @@ impl Join {
     ) -> Result<(), Failure> {
         let Some(used) = &identity.joined_with else {
             return Err(Failure::new(format!(
-                "This host is the first server of {}; run this command on another host, start the \
-                 server with `consul cluster init`, or {}",
-                identity.datacenter,
-                setup.start_over()
+                "This host is the first server of {}; use the token on another host, or omit it \
+                 to start this server. To move the host to another cluster, first run `consul \
+                 cluster leave`",
+                identity.datacenter
             )));
         };
         let mut differences = setup.differences(&self.shared, identity);

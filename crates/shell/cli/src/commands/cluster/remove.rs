@@ -65,7 +65,7 @@ impl Subcommand for Remove {
         set.switch(&mut self.is_strict, "strict", "Exit with 1 if a gap remains.");
         let doc = "Time to wait for proxies, peers and the gossip key. With 0, report the state \
                    at once. Default: 60s.";
-        set.optional_duration(&mut self.wait, "wait", doc);
+        set.duration_with_days(&mut self.wait, "wait", doc);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

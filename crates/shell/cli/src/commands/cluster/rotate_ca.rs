@@ -52,7 +52,7 @@ impl Subcommand for RotateCa {
         self.http.bind(set, FlagGroups::SERVER);
         self.output.bind(set);
         let doc = "Time to wait for the servers. Default: 15s.";
-        set.optional_duration(&mut self.timeout, "timeout", doc);
+        set.duration_with_days(&mut self.timeout, "timeout", doc);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

@@ -48,7 +48,7 @@ impl Subcommand for RotateTokens {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         self.output.bind(set);
         let doc = "Time to wait for the host's agent. Default: 30s.";
-        set.optional_duration(&mut self.timeout, "timeout", doc);
+        set.duration_with_days(&mut self.timeout, "timeout", doc);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

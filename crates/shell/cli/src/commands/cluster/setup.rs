@@ -66,7 +66,7 @@ impl SetupFlags {
             "Run the agent in the foreground, with its files in the home directory, even if the \
              systemd service is installed.",
         );
-        set.optional_duration(
+        set.duration_with_days(
             &mut self.timeout,
             "timeout",
             "Maximum time to wait for the cluster in each step. Default: 60s.",

@@ -4,6 +4,7 @@ use model::Timestamp;
 use model::join::{CreatedJoinToken, JoinRole, JoinToken, JoinTokenInfo, JoinTokenSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use syntax::duration::GoDuration;
 use troubleshoot::cluster::list_names;
 
 use crate::client::Client;
@@ -35,7 +36,7 @@ pub(crate) struct Create {
     output: OutcomeFlags,
     role: Option<String>,
     description: String,
-    ttl: Option<String>,
+    ttl: Option<GoDuration>,
     uses: Option<u64>,
     services: Vec<String>,
     gateway: bool,
@@ -66,7 +67,7 @@ impl Subcommand for Create {
             "Either client or server. Default: client.",
         );
         set.string(&mut self.description, "description", "Note to show in the list of tokens.");
-        set.optional_string(&mut self.ttl, "ttl", "duration", "Lifetime, up to 720h. Default: 1h.");
+        set.duration_with_days(&mut self.ttl, "ttl", "Lifetime, up to 30d. Default: 1h.");
         set.optional_uint(&mut self.uses, "uses", "Number of hosts that may join. Default: 1.");
         set.list(
             &mut self.services,
@@ -90,7 +91,7 @@ impl Subcommand for Create {
         let spec = JoinTokenSpec {
             role,
             description: self.description.into(),
-            ttl: self.ttl,
+            ttl: self.ttl.map(|ttl| ttl.to_string()),
             uses: self.uses.map(|uses| u32::try_from(uses).unwrap_or(u32::MAX)),
             services: self.services.into_iter().map(Into::into).collect(),
             gateway: self.gateway,

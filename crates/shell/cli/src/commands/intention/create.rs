@@ -78,8 +78,16 @@ impl Subcommand for Create {
         let client = call.client(&self.http)?;
         for (body, row) in bodies {
             let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
-            let existing =
-                if self.replace { find_intention(&client, &row, &endpoints).await? } else { None };
+            let existing = if self.replace {
+                let text = format!(
+                    "Error looking up intention for replacement with source \"{}\" and destination \"{}\"",
+                    row.source(),
+                    row.destination()
+                );
+                find_intention(&client, &endpoints).await.context(&text)?
+            } else {
+                None
+            };
             if let Some(existing) = existing {
                 let text = format!(
                     "Error replacing intention with source \"{}\" and destination \"{}\"",
@@ -97,14 +105,19 @@ impl Subcommand for Create {
             }
             let context = format!("Error creating intention \"{}\"", row.summary());
             match client.post("/v1/connect/intentions").json(&body).send_ok().await {
-                // Intentions for peers are usually defined in config entries, which the legacy
-                // endpoint cannot edit, so fall back to an upsert. The legacy endpoint checks for
-                // duplicates first, so the upsert cannot replace an existing intention. `-replace`
-                // asks for an upsert in any case.
+                // The legacy endpoint cannot edit a config entry, so fall back to an upsert.
                 Err(error)
-                    if (self.replace || !row.source_peer.is_empty())
-                        && error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
+                    if error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
                 {
+                    // Consul's servers return this error for a duplicate too, which the upsert
+                    // would overwrite.
+                    if !self.replace
+                        && find_intention(&client, &endpoints).await.context(&context)?.is_some()
+                    {
+                        return Err(Failure::new(format!(
+                            "{context}: duplicate intention found; add -replace to overwrite it"
+                        )));
+                    }
                     upsert_intention(&client, endpoints, &body).await
                 }
                 created => created.map(drop),
@@ -134,19 +147,13 @@ async fn upsert_intention(
 
 async fn find_intention(
     client: &Client,
-    row: &IntentionRow,
     endpoints: &[String; 2],
-) -> Result<Option<IntentionRow>, Failure> {
-    let text = format!(
-        "Error looking up intention for replacement with source \"{}\" and destination \"{}\"",
-        row.source(),
-        row.destination()
-    );
+) -> Result<Option<IntentionRow>, ClientError> {
     let [source, destination] = endpoints.clone();
     let request = client.get("/v1/connect/intentions/exact");
     let response = request.query("source", source).query("destination", destination).send().await;
-    let found = response.and_then(|response| response.ok_or_not_found()).context(&text)?;
-    found.map(|response| response.json()).transpose().context(&text)
+    let found = response.and_then(|response| response.ok_or_not_found())?;
+    found.map(|response| response.json()).transpose()
 }
 
 /// An error from building intentions out of the command-line arguments.

@@ -57,7 +57,7 @@ impl DriverFlags {
              running. It runs for all servers before the first restart, with the variables of \
              -exec, and again when the command is resumed.",
         );
-        set.optional_duration(
+        set.duration_with_days(
             &mut self.timeout,
             "timeout",
             "Maximum wait for the servers after each restart. Default: 2m with -exec, otherwise \

@@ -46,7 +46,7 @@ impl Subcommand for Run {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.driver.bind(set);
         self.inputs.bind(set);
-        set.optional_duration(
+        set.duration_with_days(
             &mut self.max_pause,
             "max-pause",
             "Stop while Consul still accepts writes, if the first restart shows that they would \

@@ -1,7 +1,9 @@
 //! `consul peering generate-token`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
+use model::PeeringToken;
 use serde_json::{Value, json};
 use syntax::duration::GoDuration;
 use syntax::shell::quoted;
@@ -79,10 +81,10 @@ impl Subcommand for GenerateToken {
             "Service of the peer that may call each service named by -export, as NAME, \
              NAMESPACE/NAME or *. Requires write access to their intentions. May be repeated.",
         );
-        set.optional_duration(
+        set.duration_with_days(
             &mut self.expires_in,
             "expires-in",
-            "Time within which the token must be used, such as 24h. It does not limit the peering. \
+            "Time within which the token must be used, such as 7d. It does not limit the peering. \
              By default, the token never expires.",
         );
         set.switch(&mut self.dry_run, "dry-run", "Print the planned steps, and change nothing.");
@@ -146,6 +148,11 @@ impl Subcommand for GenerateToken {
                  withheld{granted}"
             )));
         }
+        if matches!(format, Format::Pretty)
+            && let Some(notice) = firewall_notice(name, token)
+        {
+            call.print_stderr(&notice);
+        }
         if has_plan {
             // The warnings come first, so that the output ends with the next step.
             for warning in response.warnings() {
@@ -172,6 +179,19 @@ impl Subcommand for GenerateToken {
         };
         Ok(report.warnings(response.warnings()))
     }
+}
+
+/// Names the addresses that the peer will dial. Loopback addresses need no firewall rule, and the
+/// server warns about them.
+fn firewall_notice(peer: &str, token: &str) -> Option<String> {
+    let token = PeeringToken::decode(token).ok()?;
+    let is_loopback = |text: &str| text.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
+    let addresses = token.dial_addresses().iter().filter(|it| !is_loopback(it));
+    let addresses: Vec<String> = addresses.map(|it| it.escape_debug().to_string()).collect();
+    if addresses.is_empty() {
+        return None;
+    }
+    Some(format!("Firewalls must let {peer} connect to {} (TCP).", addresses.join(" or ")))
 }
 
 impl GenerateToken {

@@ -19,12 +19,13 @@ use crate::output::terminal;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
+#[derive(Default)]
 pub(crate) struct Read {
     http: ClientFlags,
     name: String,
     format: String,
     wait: String,
-    timeout: GoDuration,
+    timeout: Option<GoDuration>,
 }
 
 /// Maximum number of offered services that the text format names.
@@ -33,18 +34,7 @@ const MAX_OFFERED_NAMES: usize = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum timeout of each request, even if `-timeout` would expire sooner.
 const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-
-impl Default for Read {
-    fn default() -> Self {
-        Self {
-            http: ClientFlags::default(),
-            name: String::new(),
-            format: String::new(),
-            wait: String::new(),
-            timeout: GoDuration(30_000_000_000),
-        }
-    }
-}
+const DEFAULT_TIMEOUT: GoDuration = GoDuration::from_secs(30);
 
 impl Subcommand for Read {
     const PAGE: HelpPage = HelpPage {
@@ -72,7 +62,7 @@ impl Subcommand for Read {
             "Condition to wait for before showing the peering. The only supported value is \
              synced.",
         );
-        set.duration(
+        set.duration_with_days(
             &mut self.timeout,
             "timeout",
             "Maximum time to wait for the -wait condition. Default: 30s.",
@@ -116,7 +106,7 @@ impl Subcommand for Read {
 impl Read {
     /// Polls until the peering is synced or `-timeout` expires.
     async fn wait_until_synced(&self, client: &Client, name: &str) -> Result<Response, Failure> {
-        let timeout = Duration::from_nanos(u64::try_from(self.timeout.0).unwrap_or_default());
+        let timeout = self.timeout.unwrap_or(DEFAULT_TIMEOUT).to_std().unwrap_or_default();
         let started = Instant::now();
         let mut proof_request = u64::MAX;
         loop {

@@ -2,6 +2,7 @@
 
 use model::peering::OMITTED_DIALERS_NOTICE;
 use state::restore_report::SUMMARY_PREFIX;
+use syntax::duration::GoDuration;
 
 use super::{file_argument, source};
 use crate::client::Upload;
@@ -14,7 +15,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 #[derive(Default)]
 pub(crate) struct Restore {
     http: ClientFlags,
-    node_grace: String,
+    node_grace: Option<GoDuration>,
     omits_dialers: bool,
     is_dry_run: bool,
 }
@@ -39,7 +40,7 @@ impl Subcommand for Restore {
         let doc = "Grace period for the agents of restored nodes to join this cluster, such as \
             72h. Nodes whose agents have not joined by the end of this period are removed from \
             the catalog. Default: 24h.";
-        set.string(&mut self.node_grace, "node-grace", doc);
+        set.duration_with_days(&mut self.node_grace, "node-grace", doc);
         let doc = "Leave out the peerings that this cluster would dial, and their imported \
             services. Use this for a test restore while the original cluster is running.";
         set.switch(&mut self.omits_dialers, "omit-dialing-peerings", doc);
@@ -58,7 +59,8 @@ impl Subcommand for Restore {
             ("/v1/snapshot", "The server is verifying and restoring the snapshot")
         };
         let request = client.put(path).query("summary", "true");
-        let request = request.query_if_set("node-grace", &self.node_grace);
+        let grace = self.node_grace.map(|it| it.to_string()).unwrap_or_default();
+        let request = request.query_if_set("node-grace", &grace);
         let omit = if self.omits_dialers { "true" } else { "" };
         let request = request.query_if_set("omit-dialing-peerings", omit);
         let request = request.upload(Upload { file, remaining: size, progress, done_message });
