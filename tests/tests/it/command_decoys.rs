@@ -85,7 +85,7 @@ impl Fixture {
         let (_, help) = self.shell(&format!("consul {path} -help"));
         let is_heading = |line: &str| ["Subcommands:", "Available commands are:"].contains(&line);
         let rows = help.lines().skip_while(|line| !is_heading(line)).skip(1);
-        let names = rows.map_while(|line| line.strip_prefix("    ")?.split(' ').next());
+        let names = rows.filter_map(|line| line.strip_prefix("    ")?.split(' ').next());
         let children = names.filter(|name| !name.is_empty());
         let mut found: Vec<String> =
             children.flat_map(|name| self.commands(format!("{path} {name}").trim())).collect();

@@ -9,6 +9,7 @@ mod doctor;
 mod former_servers;
 mod gossip_keys;
 mod harness;
+mod help;
 mod host_tokens;
 mod init_and_join;
 mod install;

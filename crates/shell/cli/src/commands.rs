@@ -32,6 +32,7 @@ pub(crate) mod reload;
 pub(crate) mod rtt;
 pub(crate) mod services;
 pub(crate) mod snapshot;
+pub(crate) mod status;
 pub(crate) mod tenancy;
 pub(crate) mod tls;
 pub(crate) mod troubleshoot;

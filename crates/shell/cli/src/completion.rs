@@ -9,6 +9,7 @@ use model::config_entry::KINDS;
 
 use crate::environment::Environment;
 use crate::goflag::FlagDoc;
+use crate::help::TOPICS;
 use crate::registry;
 use crate::subcommand::EntryKind;
 
@@ -41,12 +42,21 @@ fn candidates(input: &str) -> Vec<String> {
     let names = |names: Vec<&str>| -> Vec<String> {
         names.into_iter().filter(|name| name.starts_with(&current)).map(str::to_owned).collect()
     };
+    let other_words: &[&str] = if words.first().is_some_and(|word| word == "help") {
+        words.remove(0);
+        &TOPICS
+    } else {
+        &["help"]
+    };
     let Some(entry) = registry::longest_match(&words) else {
         return match words.is_empty() {
             true if current.starts_with('-') => {
                 matching_flags(&current, GLOBAL_FLAGS.iter().copied())
             }
-            true => names(registry::top_level().map(|entry| entry.page.path).collect()),
+            true => {
+                let commands = registry::top_level().map(|entry| entry.page.path);
+                names(commands.chain(other_words.iter().copied()).collect())
+            }
             false => Vec::new(),
         };
     };
@@ -107,6 +117,9 @@ mod tests {
             ("consul peering read -format ", &["json", "pretty"]),
             ("consul config read -kind exp", &["exported-services"]),
             ("consul agent -config-d", &["-config-dir"]),
+            ("consul h", &["help"]),
+            ("consul help t", &["tls", "troubleshoot", "tutorial"]),
+            ("consul help cluster s", &["status"]),
             ("consul --v", &["--version"]),
             // File names and service names have no candidates.
             ("consul config write ", &[]),

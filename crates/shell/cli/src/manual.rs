@@ -6,6 +6,7 @@ use std::fmt::Write;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::commands::version::PROCONSUL_VERSION;
 use crate::goflag::{FlagDoc, FlagSet};
+use crate::help::guide;
 use crate::registry::ENTRIES;
 use crate::subcommand::{CommandEntry, EntryKind};
 
@@ -57,7 +58,7 @@ pub(crate) fn page() -> String {
     text.push_str(HEADER);
     let shared = shared_flags();
     text.push_str(".SH COMMANDS\n");
-    for entry in ENTRIES {
+    for entry in guide::PAGES.map(CommandEntry::group).iter().chain(ENTRIES) {
         write_command(&mut text, entry, &shared);
     }
     text.push_str(
@@ -88,7 +89,7 @@ fn write_command(text: &mut String, entry: &CommandEntry, shared: &[FlagDoc]) {
             let _ = writeln!(text, ".B {}\n.br", escape_roff(usage.trim_end()));
         }
     }
-    for about in page.about {
+    for about in page.paragraphs() {
         match about.strip_prefix("$ ") {
             Some(example) => {
                 let _ = writeln!(text, ".PP\n.RS 4\n.nf\n$ {}\n.fi\n.RE", escape_roff(example));

@@ -1,6 +1,7 @@
 //! Generates `docs/reference/cli.md` from the command registry.
 
 use crate::goflag::FlagDoc;
+use crate::help::guide;
 use crate::manual::shared_flags;
 use crate::registry::ENTRIES;
 use crate::subcommand::{CommandEntry, EntryKind};
@@ -40,7 +41,7 @@ pub fn reference() -> String {
     page.push_str("\n## Connection flags\n");
     page.push_str(&flag_table(&shared));
     page.push_str(ENVIRONMENT_SECTION);
-    for entry in ENTRIES {
+    for entry in guide::PAGES.map(CommandEntry::group).iter().chain(ENTRIES) {
         page.push_str(&command_section(entry, &shared));
     }
     page
@@ -61,7 +62,7 @@ fn command_section(entry: &CommandEntry, shared: &[FlagDoc]) -> String {
     if entry.page.about.is_empty() {
         text.push_str(&format!("\n{}\n", escape_markdown(entry.page.synopsis)));
     }
-    for paragraph in entry.page.about {
+    for paragraph in entry.page.paragraphs() {
         text.push_str(&match paragraph.strip_prefix("$ ") {
             Some(example) => format!("\n```sh\n{example}\n```\n"),
             None => format!("\n{}\n", escape_markdown(paragraph)),

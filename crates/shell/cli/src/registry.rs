@@ -29,6 +29,7 @@ use crate::commands::reload::Reload;
 use crate::commands::rtt::Rtt;
 use crate::commands::services;
 use crate::commands::snapshot;
+use crate::commands::status::Status;
 use crate::commands::tenancy::{self, Namespace, Partition, TenancyLevel};
 use crate::commands::tls;
 use crate::commands::troubleshoot;
@@ -93,6 +94,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<cluster::remove::Remove>(),
     CommandEntry::command::<cluster::RotateCa>(),
     CommandEntry::command::<cluster::RotateTokens>(),
+    CommandEntry::command::<Status<true>>(),
     CommandEntry::group(cluster::token::GROUP),
     CommandEntry::command::<cluster::token::Create>(),
     CommandEntry::command::<cluster::token::List>(),
@@ -214,6 +216,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<snapshot::Inspect>(),
     CommandEntry::command::<snapshot::Restore>(),
     CommandEntry::command::<snapshot::Save>(),
+    CommandEntry::command::<Status<false>>(),
     CommandEntry::group(tls::GROUP),
     CommandEntry::group(tls::CA),
     CommandEntry::command::<tls::CaCreate>(),

@@ -81,6 +81,12 @@ fn run_global_flag(arg: &str, environment: &Environment) -> Option<Result<Report
 
 fn report_unknown_command(line: &CommandLine, environment: &mut Environment) -> i32 {
     let console = &mut environment.console;
+    if line.help
+        && let [topic] = line.words.as_slice()
+        && let Some(text) = help::topic_help(topic, &manual::shared_flags())
+    {
+        return console.print(&Report::text(text.trim_end()));
+    }
     if let Some(unimplemented) = registry::find_unimplemented(&line.words) {
         let text =
             format!("`consul {unimplemented}` is not supported by this version of Proconsul.");
@@ -142,6 +148,11 @@ impl CommandLine {
     fn split(mut argv: Vec<String>) -> Self {
         let command_index = argv.iter().position(|arg| !arg.starts_with('-')).unwrap_or(argv.len());
         let mut rest = argv.split_off(command_index);
+        // `consul help X` is `consul -help X`.
+        while rest.first().is_some_and(|word| word == "help") {
+            rest.remove(0);
+            argv.insert(0, "-help".to_owned());
+        }
         let is_help = |arg: &String| matches!(arg.as_str(), "-h" | "-help" | "--help");
         let is_version = |arg: &String| matches!(arg.as_str(), "-v" | "-version" | "--version");
         let help = argv.iter().chain(&rest).take_while(|arg| *arg != "--").any(is_help);

@@ -13,12 +13,14 @@ pub(super) fn collect_commands(binary: &Path, path: &[&str], surface: &mut Surfa
     let help = [output.stdout, output.stderr].concat();
     let help = String::from_utf8_lossy(&help);
     let subject = [&["help", "consul"], path].concat().join(" ");
-    let flags = help.lines().filter_map(|line| line.strip_prefix("  -")?.split(['=', ' ']).next());
-    surface.add(&subject, flags.map(|flag| format!("-{flag}")));
+    // The HTTP API flags share their lines.
+    let rows = help.lines().filter(|line| line.starts_with("  -"));
+    let flags = rows.flat_map(|row| row.split_whitespace().take_while(|it| it.starts_with('-')));
+    surface.add(&subject, flags.filter_map(|flag| flag.split('=').next()).map(str::to_owned));
 
     let is_heading = |line: &str| line == "Subcommands:" || line == "Available commands are:";
     let rows = help.lines().skip_while(|line| !is_heading(line)).skip(1);
-    let names = rows.map_while(|row| row.strip_prefix("    ")?.split(' ').next());
+    let names = rows.filter_map(|row| row.strip_prefix("    ")?.split(' ').next());
     for name in names.filter(|name| !name.is_empty()) {
         surface.add(&subject, [name.to_owned()]);
         collect_commands(binary, &[path, &[name]].concat(), surface);

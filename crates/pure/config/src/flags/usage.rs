@@ -76,6 +76,10 @@ pub fn usage() -> String {
          foreground until it is\n  interrupted.\n\nCommand Options\n",
     );
     page.extend(flags().iter().map(|flag| format_flag(flag.name, flag.hint, &flag.text)));
+    page.push_str(
+        "\n  `consul cluster init` configures and starts a secure agent. For two\n  \
+         development agents on one machine, see `consul help tutorial`.\n",
+    );
     page
 }
 

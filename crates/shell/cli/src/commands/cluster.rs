@@ -39,5 +39,6 @@ pub(crate) const GROUP: HelpPage = HelpPage {
          repeated safely.",
         "$ consul cluster init -datacenter east -servers 3",
         "$ consul cluster join TOKEN",
+        "Next, check the result with `consul status`, and see `consul help connect` to add services.",
     ],
 };

@@ -26,12 +26,17 @@ use crate::help::HelpPage;
 
 pub(crate) const GROUP: HelpPage = HelpPage {
     path: "connect",
-    synopsis: "Run proxies and gateways, and manage the service mesh CA",
+    synopsis: "Add services to the mesh, run gateways, and manage its CA",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Run a sidecar proxy or gateway, or manage the certificate authority (CA) of the \
-         service mesh:",
-        "$ consul connect ca get-config",
+        "Add an application that listens on port 9001 to the service mesh. `run` keeps its sidecar \
+         in the foreground, and `install` also starts it at every boot:",
+        "$ consul connect run api -port 9001",
+        "Allow web to call api, and give web a local port that leads there:",
+        "$ consul intention create web api",
+        "$ consul connect run web -upstream api:9100",
+        "$ curl http://127.0.0.1:9100/",
+        "Next, see `consul help peering` for calls between clusters.",
     ],
 };
 

@@ -4,8 +4,8 @@ use rustix::process::geteuid;
 use troubleshoot::cluster::{ClusterReport, FailingCall, ServerSummary, gaps, host, list_names};
 use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
-use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::client::{Client, ClientError, Response};
 use crate::commands::cluster::inspection::inspect_host;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -23,7 +23,8 @@ const MAX_SERVERS: usize = 7;
 /// Maximum number of lines that are reserved for the summaries of later findings.
 const RESERVED_SUMMARIES: usize = 5;
 /// Warnings that only list the peerings and proxies which have findings of their own.
-const OVERVIEWS: [Code; 3] = [Code::DataplaneFailing, Code::FailurePeering, Code::FailureProxy];
+pub(super) const OVERVIEWS: [Code; 3] =
+    [Code::DataplaneFailing, Code::FailurePeering, Code::FailureProxy];
 const USE_SUDO: &str = "\nOn a host of `consul cluster init` or `join`, run it with sudo.";
 
 #[derive(Default)]
@@ -75,35 +76,15 @@ impl Subcommand for Doctor {
                 return Err(failure.exit(EXIT_COULD_NOT_RUN));
             }
         };
-        let could_not_run = |failure: Failure| failure.exit(EXIT_COULD_NOT_RUN);
-        let client = call.client(&self.http).map_err(could_not_run)?;
-        // A saved token of a service does not count, because the host's next rotation deletes it.
-        let needs_sudo = !client.has_token() && has_packaged_units() && !geteuid().is_root();
-        let client = call.client_or(&self.http, ClientFlags::as_host).map_err(could_not_run)?;
-        let failed = |error: ClientError| {
-            let cause = match error {
-                ClientError::Status { code: 404, .. } => {
-                    "the agent does not support this command; upgrade it, or ask another agent \
-                     with -http-addr"
-                        .to_owned()
-                }
-                error @ ClientError::Status { code: 403, .. } if needs_sudo => {
-                    format!("{error}{USE_SUDO}")
-                }
-                error => error.to_string(),
-            };
-            Failure::new(format!("Error diagnosing the cluster: {cause}")).exit(EXIT_COULD_NOT_RUN)
-        };
-        let response = client.get("/v1/operator/doctor").send_ok().await;
-        let is_refused = response.as_ref().is_err_and(|it| it.to_string().contains(NO_AGENT_HINT));
-        let facts = inspect_host(&self.http, call.environment, !is_refused);
+        let Observation { response, facts, .. } = observe(&self.http, call).await?;
         if let Some(facts) = facts
             && let Some(fault) = host::finding(&facts)
         {
-            let cluster = response.and_then(|response| response.json()).ok();
+            let cluster = response.ok().and_then(|response| response.json().ok());
             return Ok(host_report(facts.node, fault, cluster, is_json, self.all));
         }
-        let response = response.map_err(failed)?;
+        let response = response?;
+        let failed = |error: ClientError| diagnosis_failure(&error.to_string());
         let mut diagnosis: ClusterReport = response.json().map_err(failed)?;
         if !self.all && diagnosis.status == Status::Broken {
             diagnosis.findings.retain(|finding| !OVERVIEWS.contains(&finding.code));
@@ -115,6 +96,49 @@ impl Subcommand for Doctor {
         };
         Ok(report.exit(diagnosis.status.exit_code()))
     }
+}
+
+/// The inputs of a diagnosis, which `consul status` shares so that the two commands agree.
+pub(super) struct Observation {
+    pub(super) client: Client,
+    /// The agent's [`ClusterReport`].
+    pub(super) response: Result<Response, Failure>,
+    pub(super) facts: Option<host::HostFacts>,
+    /// `true` if the agent's address refused the connection.
+    pub(super) is_refused: bool,
+}
+
+pub(super) async fn observe(
+    flags: &ClientFlags,
+    call: &Invocation<'_>,
+) -> Result<Observation, Failure> {
+    let could_not_run = |failure: Failure| failure.exit(EXIT_COULD_NOT_RUN);
+    let client = call.client(flags).map_err(could_not_run)?;
+    // A saved token of a service does not count, because the host's next rotation deletes it.
+    let needs_sudo = !client.has_token() && has_packaged_units() && !geteuid().is_root();
+    let client = call.client_or(flags, ClientFlags::as_host).map_err(could_not_run)?;
+    let failed = |error: ClientError| {
+        let cause = match error {
+            ClientError::Status { code: 404, .. } => {
+                "the agent does not support this command; upgrade it, or ask another agent \
+                 with -http-addr"
+                    .to_owned()
+            }
+            error @ ClientError::Status { code: 403, .. } if needs_sudo => {
+                format!("{error}{USE_SUDO}")
+            }
+            error => error.to_string(),
+        };
+        diagnosis_failure(&cause)
+    };
+    let response = client.get("/v1/operator/doctor").send_ok().await;
+    let is_refused = response.as_ref().is_err_and(|it| it.to_string().contains(NO_AGENT_HINT));
+    let facts = inspect_host(flags, call.environment, !is_refused);
+    Ok(Observation { client, response: response.map_err(failed), facts, is_refused })
+}
+
+fn diagnosis_failure(cause: &str) -> Failure {
+    Failure::new(format!("Error diagnosing the cluster: {cause}")).exit(EXIT_COULD_NOT_RUN)
 }
 
 /// Reports a `fault` of this host before the agent's view of the `cluster`, which it distorts.
@@ -193,7 +217,7 @@ fn format_report(report: &ClusterReport, shows_all: bool) -> String {
 }
 
 /// Returns at most `budget` lines: the first findings in full, and then the summaries of others.
-fn fit(all: &[Finding], budget: usize) -> Vec<String> {
+pub(super) fn fit(all: &[Finding], budget: usize) -> Vec<String> {
     let full = |finding: &Finding| findings::lines(finding, !finding.remedy.peer.is_empty());
     let blocks: Vec<Vec<String>> = all.iter().map(full).collect();
     if blocks.iter().map(Vec::len).sum::<usize>() <= budget {

@@ -36,17 +36,18 @@ pub(crate) const GROUP: HelpPage = HelpPage {
     synopsis: "Manage cluster peerings",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Manage peering connections with other clusters. To create one, generate a token in one \
-         cluster and use it to establish the peering from the other:",
-        "$ consul peering generate-token -name cluster-02",
-        "$ consul peering establish -name cluster-01 -peering-token <token>",
-        "Either cluster can inspect or delete the peering:",
-        "$ consul peering list",
-        "$ consul peering read -name cluster-02",
-        "$ consul peering exported-services -name cluster-02",
-        "$ consul peering delete -name cluster-02",
-        "To diagnose a problem and get suggested fixes:",
-        "$ consul peering doctor",
+        "Let services call each other across clusters. In east, generate a token that exports api \
+         to west and allows its service web to call it:",
+        "$ consul peering generate-token -name west -export api -allow web",
+        "In west, use the token, and give web a local port that leads to api:",
+        "$ consul peering establish -name east -peering-token <token>",
+        "$ consul connect install web -upstream peer:east/api:9100",
+        "To export another service later, and allow its caller, run in east:",
+        "$ consul services export -name db -consumer-peers west",
+        "$ consul intention create peer:west/web db",
+        "Either cluster can end the peering with `consul peering delete`.",
+        "To diagnose a problem, run `consul peering doctor`. To try all steps on one machine, see \
+         `consul help tutorial`.",
     ],
 };
 

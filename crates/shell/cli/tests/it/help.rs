@@ -11,11 +11,62 @@ fn run_consul(line: &[&str]) -> (i32, String, String) {
 fn no_command_lists_commands_on_stderr() {
     let (exit, stdout, stderr) = run_consul(&[]);
     assert_eq!((exit, stdout.as_str()), (127, ""));
-    let start =
-        "Usage: consul [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n";
-    assert!(stderr.starts_with(start), "{stderr}");
-    assert!(stderr.contains("\n    peering      "), "{stderr}");
-    assert!(stderr.ends_with("changes\n\n") && !stderr.contains("\n\n\n"), "{stderr:?}");
+    let start = "Usage: consul [--version] [--help] <command> [<args>]\n\nProconsul ";
+    assert!(stderr.starts_with(start) && !stderr.contains("\n\n\n"), "{stderr}");
+    assert!(stderr.contains("\n  Set up a cluster\n    cluster  "), "{stderr}");
+    for path in cli::command_paths().iter().filter(|path| !path.contains(' ')) {
+        assert_eq!(stderr.matches(&format!("\n    {path} ")).count(), 1, "{path} needs one task");
+    }
+}
+
+fn help(path: &str) -> String {
+    let line: Vec<_> = ["help"].into_iter().chain(path.split_whitespace()).collect();
+    let (exit, stdout, stderr) = run_consul(&line);
+    assert_eq!((exit, stderr.as_str()), (0, ""), "{path}");
+    stdout
+}
+
+/// Returns the last 40 lines of a page as one line.
+fn last_screen(page: &str) -> String {
+    let lines = page.lines().skip(page.lines().count().saturating_sub(40));
+    lines.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn help_command_prints_each_page_with_an_example_on_the_last_screen() {
+    for path in cli::command_paths() {
+        let page = help(path);
+        let line: Vec<_> = path.split(' ').chain(["-h"]).collect();
+        assert_eq!(page, run_consul(&line).1);
+        assert_eq!(page.contains(" $ "), last_screen(&page).contains("$ "), "{page}");
+    }
+    assert!(help("http-options").contains("\n  -http-addr=<address>\n"));
+    assert_eq!(run_consul(&["help", "perring"]), run_consul(&["perring"]));
+}
+
+#[test]
+fn pages_name_their_next_step_and_their_namesake() {
+    let names = |path: &str, other: &str| {
+        let screen = last_screen(&help(path));
+        assert!(screen.contains(&format!("consul {other}")), "{path} lacks {other}: {screen}");
+    };
+    for (path, next) in [
+        ("", "cluster init"),
+        ("", "help tutorial"),
+        ("cluster init", "connect install"),
+        ("connect", "connect run"),
+        ("connect install", "help peering"),
+        ("peering", "services export"),
+        ("peering generate-token", "peering establish"),
+        ("peering establish", "connect install"),
+        ("services export", "intention create"),
+    ] {
+        names(path, next);
+    }
+    for verb in ["join", "leave", "login", "status"] {
+        names(verb, &format!("cluster {verb}"));
+        names(&format!("cluster {verb}"), verb);
+    }
 }
 
 #[test]
@@ -69,9 +120,10 @@ fn help_flag_prints_to_stdout_and_succeeds() {
         assert!(stdout.starts_with("Usage: consul peering list [options]\n\n  "), "{stdout}");
         let command_options =
             stdout.find("\nCommand Options\n\n  -format=<string>\n     ").unwrap();
-        let http_options = stdout.find("\nHTTP API Options\n\n  -ca-file=<value>\n     ").unwrap();
+        let http_options =
+            stdout.find("`consul help http-options`)\n\n  -ca-file -ca-path ").unwrap();
         assert!(command_options < http_options, "command options should come first: {stdout}");
-        assert!(stdout.ends_with(".\n") && !stdout.ends_with("\n\n"));
+        assert!(stdout.ends_with(" -token-file\n"), "{stdout}");
     }
 }
 

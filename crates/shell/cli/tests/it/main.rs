@@ -29,6 +29,7 @@ mod shell;
 mod snapshot;
 mod snapshot_streams;
 mod spec;
+mod status;
 mod streaming;
 mod tenancy;
 mod tls;

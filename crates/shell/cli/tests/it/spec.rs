@@ -130,6 +130,8 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("debug", "C", "archive capture duration interval output"),
     // `doctor` exists only in Proconsul.
     ("doctor", "C", "format all"),
+    ("status", "C", "format"),
+    ("cluster status", "C", "format"),
     ("event", "C", "name node service tag"),
     ("exec", "CS", "node service tag prefix shell wait wait-repl verbose"),
     ("force-leave", "CP", "prune wan"),
@@ -332,7 +334,8 @@ fn every_command_has_consul_flags() {
         let flags: BTreeSet<&str> = page
             .lines()
             .filter_map(|line| line.strip_prefix("  -"))
-            .filter(|flag| !flag.contains(' '))
+            .filter(|flags| flags.split(" -").all(|flag| !flag.contains(' ')))
+            .flat_map(|flags| flags.split(" -"))
             .map(|flag| flag.split('=').next().unwrap())
             .collect();
         assert_eq!(flags, expected, "{path}");
