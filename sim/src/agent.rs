@@ -180,6 +180,7 @@ impl Machine {
             grpc_port: None,
             grpc_tls_port: Some(GRPC_TLS_PORT),
             peering_listeners: vec![SocketAddr::new(id.ip(), GRPC_TLS_PORT)],
+            container_addresses: Vec::new(),
             data_dir: Some(data_dir),
             max_value_bytes: 512 << 10,
             kv_max_value_size: 512 << 10,

@@ -6,7 +6,7 @@ from cluster import Cluster
 from container import Container
 from network import Network
 from release import Release, consul_resource, guide_file
-from system import announce, assert_equal, run, wait_for
+from system import PROJECT_ROOT, announce, assert_equal, run, wait_for
 from virtual_machine import VirtualMachine
 from workload import (
     CURL,
@@ -61,7 +61,8 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
 
 
 def install(cluster: Cluster) -> Release:
-    release = Release(cluster, guide_file("values.yaml"), f"--set=global.datacenter={cluster.name}")
+    values = (PROJECT_ROOT / "packaging/helm/values.yaml").read_text()
+    release = Release(cluster, values, f"--set=global.datacenter={cluster.name}")
     release.wait_for_voters(SERVERS)
     release.sync(guide_file("mesh.yaml"))
     return release

@@ -29,6 +29,7 @@ pub mod browser;
 pub mod cargo_deny;
 pub mod clients;
 pub mod cluster;
+pub mod containers;
 pub mod dig;
 pub mod dns;
 pub mod ecosystem;

@@ -151,7 +151,7 @@ fn container_entrypoint_honors_consul_image_variables() {
     let entrypoint = |arguments: &[&str]| {
         let mut command =
             agent::consul_command(&project::path("packaging/container/entrypoint.sh"));
-        command.args(arguments).env("PATH", &path);
+        command.args(arguments).env("PATH", &path).env("CONSUL_DISABLE_PERM_MGMT", "1");
         command.env("CONSUL_DATA_DIR", &data).env("CONSUL_CONFIG_DIR", &config);
         command
     };

@@ -38,6 +38,7 @@ pub(super) enum Part {
     Upgrade,
     Links,
     Package,
+    Containers,
     Fleet,
     Ecosystem,
     ConsulVault,
@@ -51,13 +52,14 @@ pub(super) enum Part {
 }
 
 /// The parts with their names, in the order in which they run.
-const PARTS: [(Part, &str); 16] = [
+const PARTS: [(Part, &str); 17] = [
     (Part::Linters, "linters"),
     (Part::Gate, "gate"),
     (Part::Consul, "consul"),
     (Part::Upgrade, "upgrade"),
     (Part::Links, "links"),
     (Part::Package, "package"),
+    (Part::Containers, "containers"),
     (Part::Fleet, "fleet"),
     (Part::Ecosystem, "ecosystem"),
     (Part::ConsulVault, "consul-vault"),

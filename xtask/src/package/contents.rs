@@ -74,6 +74,15 @@ const FILES: &[(&str, &str, &str)] = &[
     ("CHANGELOG.md", "usr/share/doc/proconsul/CHANGELOG.md", "CHANGELOG.md"),
 ];
 
+/// Files for containers, with their modes. They keep their paths in the tarball, so that the same
+/// commands work there and in the repository.
+const CONTAINER_FILES: [(&str, u32); 4] = [
+    ("packaging/Containerfile", 0o644),
+    ("packaging/compose.yaml", 0o644),
+    ("packaging/container/entrypoint.sh", 0o755),
+    ("packaging/helm/values.yaml", 0o644),
+];
+
 /// The pages for contributors, which are not packaged.
 const DESIGN_NOTES: &str = "docs/internals";
 
@@ -95,6 +104,9 @@ impl Contents {
         contents.tarball_files.push(Member::new("LICENSE", 0o644, read("LICENSE")?));
         for (source, installed, unpacked) in FILES {
             contents.add(installed, unpacked, 0o644, &read(source)?);
+        }
+        for (path, mode) in CONTAINER_FILES {
+            contents.tarball_files.push(Member::new(path, mode, read(path)?));
         }
         // Debian Policy 12.7 requires a compressed changelog.
         let changelog = tarball::gzip(&read("CHANGELOG.md")?)

@@ -50,6 +50,8 @@ pub struct ServerOptions {
     pub grpc_tls_port: Option<u16>,
     /// Bound addresses of the plaintext and TLS gRPC listeners that accept peers.
     pub peering_listeners: Vec<SocketAddr>,
+    /// This server's addresses on container networks, which other machines rarely reach.
+    pub container_addresses: Vec<IpAddr>,
     /// Directory for the Raft log and snapshots; `None` keeps them in memory.
     pub data_dir: Option<PathBuf>,
     /// Larger of the size limits for KV values and transactions, in bytes.

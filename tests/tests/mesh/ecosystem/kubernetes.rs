@@ -18,6 +18,7 @@ fn scenario(name: &str) -> Command {
     command.arg(project::path("tests/kubernetes").join("main.py")).arg(name);
     // The scripts read these files, so they are inputs of the test.
     drop(["packaging/container/entrypoint.sh", "docs/start/kubernetes.md"].map(project::path));
+    drop(project::path("packaging/helm/values.yaml"));
     command.env(BINARY_ENV, binary::path(Build::Plain).unwrap());
     command
 }

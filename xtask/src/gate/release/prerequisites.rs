@@ -1,12 +1,13 @@
 //! The needs of each part of a release: variables that the caller sets, and programs to install.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use product_tests::binary::{
     self, BINARY_ENV, FAILPOINTS_BINARY_ENV, LAST_RELEASE_ENV, ORACLE_ENV,
 };
 use product_tests::ecosystem::{self, CHART_VARIABLES, DATAPLANE_ENV, PACKAGE_ENV};
-use product_tests::{browser, clients, dig, link, mesh, namespace, openssl};
+use product_tests::{browser, clients, containers, dig, link, mesh, namespace, openssl};
 
 use super::Candidate;
 use crate::gate::options::Options;
@@ -113,7 +114,22 @@ pub(super) fn prepare(
             };
             variables.insert(PACKAGE_ENV, package.into());
         }
+        Part::Containers => {
+            containers::prepare_compose()?;
+            containers::prepare_base()?;
+            let archive = write_tarball(&candidate.consul, &runner.run_dir.join("image"))?;
+            variables.insert(containers::ARCHIVE_ENV, archive.into());
+        }
         _ => {}
     }
     Ok(settings)
+}
+
+/// Packages `consul` in `folder`, and returns the path of the `.tar.gz`.
+fn write_tarball(consul: &Path, folder: &Path) -> Result<PathBuf, String> {
+    package::write_archives(consul, folder)?;
+    let entries = folder.read_dir().map_err(|e| format!("{}: {e}", folder.display()))?;
+    let mut paths = entries.flatten().map(|entry| entry.path());
+    let tarball = paths.find(|path| path.extension().is_some_and(|it| it == "gz"));
+    tarball.ok_or_else(|| format!("{} has no .tar.gz", folder.display()))
 }

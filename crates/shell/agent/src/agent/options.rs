@@ -1,6 +1,11 @@
 //! Derives the options of the agent's components from its configuration.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    sync::Arc,
+};
 
 use checks::AgentTls;
 use config::{AgentConfig, BootstrapMode, ListenAddr};
@@ -29,6 +34,7 @@ pub(super) fn server_options(
         grpc_port: config.ports.grpc,
         grpc_tls_port: config.ports.grpc_tls,
         peering_listeners: peering_listeners(config),
+        container_addresses: container_addresses(),
         kv_max_value_size: usize::try_from(config.limits.kv_max_value_size).unwrap_or(usize::MAX),
         max_value_bytes: usize::try_from(config.limits.txn_max_req_len).unwrap_or(usize::MAX),
         session_ttl_min: config.limits.session_ttl_min,
@@ -132,6 +138,12 @@ fn peering_listeners(config: &AgentConfig) -> Vec<SocketAddr> {
         ListenAddr::Unix(_) => None,
     };
     grpc_tls.iter().chain(grpc).filter_map(socket).collect()
+}
+
+/// Returns the addresses that the image's entrypoint found on container networks.
+fn container_addresses() -> Vec<IpAddr> {
+    let list = std::env::var("PROCONSUL_CONTAINER_ADDRESSES").unwrap_or_default();
+    list.split_whitespace().filter_map(|address| address.parse().ok()).collect()
 }
 
 pub(super) fn dns_settings(config: &AgentConfig) -> dns::Settings {

@@ -29,6 +29,7 @@ async fn server() -> Server {
         grpc_port: None,
         grpc_tls_port: Some(8503),
         peering_listeners: Vec::new(),
+        container_addresses: Vec::new(),
         max_value_bytes: 0,
         kv_max_value_size: 512 << 10,
         session_ttl_min: Duration::from_secs(10),

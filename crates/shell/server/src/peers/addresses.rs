@@ -88,6 +88,17 @@ pub(crate) fn reachability_warnings(
     warning.into_iter().collect()
 }
 
+/// Returns a warning if a token's `addresses` include one of this container's. Diagnosis omits it,
+/// because such an address works for a peer on the same network.
+pub(crate) fn container_warning(container: &[IpAddr], addresses: &[String]) -> Option<String> {
+    let mut parsed = addresses.iter().filter_map(|address| address.parse::<SocketAddr>().ok());
+    let address = parsed.find(|address| container.contains(&address.ip()))?;
+    Some(format!(
+        "the token contains {address}, an address on a container network, which other machines may not reach and a new container may not keep; publish port {} and pass the host's address with -server-external-addresses, or use the host's network",
+        address.port()
+    ))
+}
+
 fn server_warning(options: &ServerOptions, addresses: &[String]) -> Option<String> {
     // Do not suggest `client_addr`, which would also expose the HTTP API to the network.
     let setting = if options.grpc_tls_port.is_some() { "grpc_tls" } else { "grpc" };
@@ -161,6 +172,18 @@ fn is_reachable_via(listener: IpAddr, dialed: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn warns_only_of_a_containers_own_address() {
+        let container = ["172.17.0.2".parse().unwrap(), "fd00::2".parse().unwrap()];
+        let warning = |address: &str| container_warning(&container, &[address.to_owned()]);
+        for address in ["172.17.0.2:8503", "[fd00::2]:8443"] {
+            assert!(warning(address).unwrap().contains(address));
+        }
+        for address in ["172.17.0.20:8503", "east.example:8503"] {
+            assert_eq!(warning(address), None);
+        }
+    }
 
     #[test]
     fn only_loopback_mismatch_is_unreachable() {

@@ -56,6 +56,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         grpc_port: None,
         grpc_tls_port: None,
         peering_listeners: Vec::new(),
+        container_addresses: Vec::new(),
         max_value_bytes: 0,
         kv_max_value_size: 512 << 10,
         session_ttl_min: Duration::from_secs(10),

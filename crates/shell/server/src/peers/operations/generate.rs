@@ -23,7 +23,7 @@ use crate::{
     RpcError,
     peers::{
         PeeringManager,
-        addresses::{peering_address_lister, reachability_warnings},
+        addresses::{container_warning, peering_address_lister, reachability_warnings},
         gateways,
     },
 };
@@ -108,7 +108,9 @@ pub(super) async fn check_request(
 
     // Operator-supplied addresses are not checked, because they may belong to a proxy.
     let mut warnings = if server_external_addresses.is_empty() {
-        reachability_warnings(options, &store, &server_addresses)
+        let mut warnings = reachability_warnings(options, &store, &server_addresses);
+        warnings.extend(container_warning(&options.container_addresses, &server_addresses));
+        warnings
     } else {
         Vec::new()
     };
