@@ -19,7 +19,6 @@ while read -r verb what; do
     add) groups="$groups$what " ;;
     drop) groups="${groups%% $what *} ${groups#* $what }" ;;
     folder) folder=$what ;;
-    keep) exit 0 ;;
   esac
 done
 for group in $groups; do kill -9 "-$group"; done
@@ -65,11 +64,6 @@ impl Reaper {
     /// Preserves the directory on cleanup.
     pub fn keep_dir(&mut self) -> io::Result<()> {
         self.send_command("folder", "")
-    }
-
-    /// Cancels the cleanup, preserving both the processes and the directory.
-    pub fn keep_all(&mut self) -> io::Result<()> {
-        self.send_command("keep", "")
     }
 
     fn send_command(&mut self, verb: &str, argument: &str) -> io::Result<()> {

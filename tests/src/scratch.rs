@@ -53,11 +53,6 @@ impl Scratch {
         self.reaper().keep_dir()
     }
 
-    /// Keeps the directory and leaves the processes running after the run ends.
-    pub fn keep_all(&self) -> io::Result<()> {
-        self.reaper().keep_all()
-    }
-
     fn reaper(&self) -> MutexGuard<'_, Reaper> {
         self.reaper.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -12,4 +12,11 @@ mod page;
 mod run;
 mod shell;
 
-pub use run::{Failure, Outcome, Settings, run};
+pub use run::{Failure, Outcome, Running, Settings, run};
+
+/// The pages of `cargo xtask demo --keep`: the walkthrough, then more services and steady calls.
+pub const PAGES_WITH_TRAFFIC: [&str; 3] =
+    ["docs/start/walkthrough.md", "tests/data/pages/shop.md", STEADY_CALLS_PAGE];
+
+/// The page that repeats the last call of either walkthrough.
+pub const STEADY_CALLS_PAGE: &str = "tests/data/pages/steady-calls.md";

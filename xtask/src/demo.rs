@@ -1,6 +1,7 @@
 //! `cargo xtask demo`: starts two clusters and runs docs/start/walkthrough.md against them.
 //! `--gateways` and `--envoy` run docs/peering/gateways.md instead, and `--cluster` runs the
 //! failover scenario on clusters of several servers. `--outbound` runs docs/peering/outbound.md.
+//! `--keep` adds steady calls, and runs until it is interrupted.
 
 use std::path::{Path, PathBuf};
 
@@ -40,17 +41,20 @@ impl Options {
         }
     }
 
-    /// Returns the Markdown to run: the page, after the fixtures that start its clusters.
+    /// Returns the Markdown to run: the page, with the fixtures for its clusters and its traffic.
     fn read_page(&self) -> Result<String, String> {
-        let fixtures: &[&str] = match self.gateways {
-            Some(_) => &["tests/data/pages/clusters.md", "tests/data/pages/peering.md"],
-            None => &[],
+        let (clusters, peering) = ("tests/data/pages/clusters.md", "tests/data/pages/peering.md");
+        let pages = match (self.gateways, self.keep) {
+            (None, false) => vec![self.page()],
+            (None, true) => walkthrough::PAGES_WITH_TRAFFIC.to_vec(),
+            (Some(_), false) => vec![clusters, peering, self.page()],
+            (Some(_), true) => vec![clusters, peering, self.page(), walkthrough::STEADY_CALLS_PAGE],
         };
         let read = |name: &str| {
             let path = root().join(name);
             std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))
         };
-        fixtures.iter().copied().chain([self.page()]).map(read).collect()
+        pages.into_iter().map(read).collect()
     }
 }
 
@@ -94,7 +98,10 @@ fn run_walkthrough(page: &str, settings: &Settings) -> Result<(), String> {
     let outcome = walkthrough::run(settings, &mut std::io::stdout().lock());
     let outcome = outcome.map_err(|stop| format!("\nThe walkthrough {stop}"))?;
     println!("\nAll {} commands of the walkthrough behaved as documented.", outcome.commands);
-    Ok(())
+    let Some(running) = outcome.running else { return Ok(()) };
+    println!("The calls continue. Press Ctrl-C to stop everything and remove its files.");
+    running.wait(&mut std::io::stdout());
+    Err("all processes of the demo have exited".to_owned())
 }
 
 fn prepare(options: &Options) -> Result<Settings, String> {

@@ -28,7 +28,7 @@ pub struct Settings {
     pub seed: u64,
     /// Additional environment variables for every command.
     pub env: Vec<(String, String)>,
-    /// `true` to leave all processes running after the last step.
+    /// `true` to return the processes in [`Outcome::running`] instead of killing them.
     pub keep_running: bool,
 }
 
@@ -37,6 +37,37 @@ pub struct Settings {
 pub struct Outcome {
     /// Number of commands executed.
     pub commands: usize,
+    /// Present if [`Settings::keep_running`] is set.
+    pub running: Option<Running>,
+}
+
+/// The processes and files of a finished run. They are removed on drop, and if this program is
+/// interrupted or killed.
+#[derive(Debug)]
+pub struct Running {
+    processes: Vec<Process>,
+    scratch: Scratch,
+}
+
+impl Running {
+    /// Returns the directory with the logs and data.
+    pub fn dir(&self) -> &Path {
+        self.scratch.dir()
+    }
+
+    /// Reports each process that exits, and returns when none is left. One exit does not end the
+    /// run, because a user may stop a process to see its diagnosis.
+    pub fn wait(mut self, out: &mut dyn Write) {
+        poll::repeat_while(|| {
+            self.processes.retain_mut(|process| {
+                let Some(status) = process.exit_status() else { return true };
+                let log = process.log_path().display();
+                drop(writeln!(out, "{} exited ({status}); see {log}", process.name()));
+                false
+            });
+            !self.processes.is_empty()
+        });
+    }
 }
 
 #[derive(Debug)]
@@ -87,10 +118,8 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure>
             return Err(Failure { section: section.to_owned(), reason, logs });
         }
     }
-    if settings.keep_running {
-        runner.leave_running().map_err(setup_failure)?;
-    }
-    Ok(Outcome { commands: runner.commands })
+    let commands = runner.commands;
+    Ok(Outcome { commands, running: settings.keep_running.then(|| runner.leave_running()) })
 }
 
 struct Runner<'a> {
@@ -216,14 +245,8 @@ impl<'a> Runner<'a> {
         format!("{text}\n(all logs are kept in {})", self.scratch.dir().display())
     }
 
-    fn leave_running(&mut self) -> Result<(), String> {
-        self.scratch.keep_all().map_err(|e| format!("cannot leave everything running: {e}"))?;
-        let mut pids = Vec::new();
-        for process in &mut self.processes {
-            process.detach();
-            pids.push(process.id().to_string());
-        }
-        let mut lines = vec!["\nEverything is left running.".to_owned()];
+    fn leave_running(mut self) -> Running {
+        let mut lines = vec!["\nThe clusters are still running.".to_owned()];
         for (terminal, name, value) in &self.page.env {
             let value = self.names.replace(value);
             lines.push(format!("{terminal}: export {name}={value}"));
@@ -233,13 +256,8 @@ impl<'a> Runner<'a> {
         }
         lines.push(format!("the binary: export PATH={}:$PATH", self.scratch.path("bin").display()));
         lines.push(format!("logs and data: {}", self.scratch.dir().display()));
-        lines.push(format!(
-            "to stop: kill {} && rm -r {}",
-            pids.join(" "),
-            self.scratch.dir().display()
-        ));
         self.print(&lines.join("\n"));
-        Ok(())
+        Running { processes: self.processes, scratch: self.scratch }
     }
 }
 
@@ -348,6 +366,15 @@ mod tests {
         outcome.unwrap();
         let id: u32 = printed.lines().rev().find_map(|line| line.trim().parse().ok()).unwrap();
         assert!(!Path::new(&format!("/proc/{id}")).exists());
+    }
+
+    #[test]
+    fn kept_run_reports_a_process_that_exits() {
+        let page = "**Terminal 1**\n```sh\nfalse > a.log 2>&1 &\n```\n";
+        let mut out = Vec::new();
+        let outcome = run(&Settings { keep_running: true, ..settings(page) }, &mut out).unwrap();
+        outcome.running.unwrap().wait(&mut out);
+        assert!(String::from_utf8_lossy(&out).contains("a exited (exit status: 1)"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Runs docs/start/walkthrough.md, both as written and with the first cluster migrated from Consul.
 //! The `peering` and `with_acls` modules run the pages about peering in the same way.
 
+mod first_steps;
 mod moved_in;
 mod peering;
 mod with_acls;
@@ -24,7 +25,11 @@ fn run_page(
     build: Build,
     env: &[(&str, &str)],
 ) -> (Result<Outcome, Failure>, String) {
-    let settings = Settings {
+    run(&settings(page, build, env))
+}
+
+fn settings(page: String, build: Build, env: &[(&str, &str)]) -> Settings {
+    Settings {
         page,
         consul: binary::path(build).unwrap_or_else(|error| panic!("{error}")),
         serve_http: format!("'{}'", env!("CARGO_BIN_EXE_serve-http")),
@@ -32,9 +37,12 @@ fn run_page(
         seed: Random::fresh_seed(),
         env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         keep_running: false,
-    };
+    }
+}
+
+fn run(settings: &Settings) -> (Result<Outcome, Failure>, String) {
     let mut output = Vec::new();
-    let outcome = walkthrough::run(&settings, &mut output);
+    let outcome = walkthrough::run(settings, &mut output);
     (outcome, format!("seed {}\n{}", settings.seed, String::from_utf8_lossy(&output)))
 }
 
