@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 use crate::project;
+use crate::toolchain::Toolchain;
 
 /// The kind of binary that a test needs. One unoptimized build serves both, unless a variable names
 /// another binary.
@@ -36,7 +37,7 @@ pub fn path(build: Build) -> Result<PathBuf, String> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     // With `--examples`, cargo resolves the features of the dev-dependencies, so that the tests
     // share every compiled crate with this build.
-    let compile = || cargo_build(&["--bins", "--examples"], "plain");
+    let compile = || cargo_build(&["--bins", "--examples"], None, "plain");
     let variable = match build {
         Build::Plain => BINARY_ENV,
         Build::Failpoints => FAILPOINTS_BINARY_ENV,
@@ -71,12 +72,17 @@ pub fn required_path(variable: &str) -> PathBuf {
 
 /// Builds the binary for packages, benchmarks and long runs.
 pub fn build_optimized() -> Result<PathBuf, String> {
-    cargo_build(&["--release", "--features", "jemalloc"], "optimized")
+    build_optimized_with(&Toolchain::prepare(std::env::consts::ARCH)?)
+}
+
+/// Like [`build_optimized`], for the architecture of `toolchain`.
+pub fn build_optimized_with(toolchain: &Toolchain) -> Result<PathBuf, String> {
+    cargo_build(&["--release", "--features", "jemalloc"], Some(toolchain), "optimized")
 }
 
 /// Builds an optimized binary that is quick to build again after an edit.
 pub fn build_for_profiling() -> Result<PathBuf, String> {
-    cargo_build(&["--profile", "profiling", "--features", "jemalloc"], "optimized")
+    cargo_build(&["--profile", "profiling", "--features", "jemalloc"], None, "optimized")
 }
 
 /// Returns the absolute form of the path in `variable`, if that is set. The file becomes an input
@@ -88,10 +94,17 @@ pub fn path_from_env(variable: &str) -> Option<Result<PathBuf, String>> {
 
 /// Runs `cargo build` with extra `arguments` and copies the binary to `products/<name>` in the
 /// build directory. Cargo shows its progress.
-fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args(["build", "--package", "consul", "--message-format", "json-render-diagnostics"])
+fn cargo_build(
+    arguments: &[&str],
+    toolchain: Option<&Toolchain>,
+    name: &str,
+) -> Result<PathBuf, String> {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["build", "--package", "consul", "--message-format", "json-render-diagnostics"]);
+    if let Some(toolchain) = toolchain {
+        toolchain.configure(&mut cargo);
+    }
+    let output = cargo
         .args(arguments)
         .current_dir(project::root())
         .stderr(Stdio::inherit())

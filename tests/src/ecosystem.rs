@@ -81,10 +81,10 @@ pub fn prepare_image_root() -> Result<PathBuf, String> {
     Ok(image)
 }
 
-/// Returns the root file system of a Debian host that boots systemd, and installs `systemd-nspawn`.
+/// Returns the root file system of a Debian host that boots systemd, and installs the tools for it.
 pub fn prepare_host_root() -> Result<PathBuf, String> {
     for (program, package) in
-        [("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container")]
+        [("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container"), ("rpm", "rpm")]
     {
         if !is_installed(program) {
             install_as_root(&[package])?;

@@ -56,6 +56,7 @@ pub mod random;
 pub mod reaper;
 pub mod scratch;
 pub mod serve_http;
+pub mod toolchain;
 
 mod programs;
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use product_tests::binary;
+use product_tests::toolchain::Toolchain;
 use serde_json::Value;
 
 use crate::step;
@@ -45,6 +46,7 @@ fn build_bench() -> Result<PathBuf, String> {
     // they are not compiled again.
     let mut cargo = step::cargo_command(&["build", "--release", "--bin=bench", "--package=bench"]);
     cargo.args(["--package=consul", "--message-format=json-render-diagnostics"]);
+    Toolchain::prepare(std::env::consts::ARCH)?.configure(&mut cargo);
     let output = cargo.stderr(Stdio::inherit()).output();
     let output = output.map_err(|e| format!("cannot start cargo: {e}"))?;
     let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();

@@ -86,8 +86,8 @@ Usage: cargo xtask <command>
                `ours`, without a path, builds and uses the optimized binary
   profile CASE NAME=PATH [--seconds=3]
                Profile a server's CPU usage under one benchmark case. `ours` is built incrementally
-  package [--binary=PATH]
-               Build a .deb and a .tar.gz in target/package/ (docs/start/install.md)
+  package [--target=amd64|arm64 | --binary=PATH]
+               Build a .deb, an .rpm and a .tar.gz in target/package/ (docs/start/install.md)
   verify       Run lint, check the dependencies with cargo-deny, and the doc comments with rustdoc
   fix          Apply automatic fixes: fmt, clippy --fix
   tidy         Check the project's own source rules

@@ -1,6 +1,7 @@
 //! Installs the `.deb` on hosts that run systemd, and follows the quick start there.
 
 mod changes;
+mod portable;
 mod systemd;
 
 use product_tests::binary;

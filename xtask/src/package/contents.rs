@@ -89,7 +89,7 @@ const DESIGN_NOTES: &str = "docs/internals";
 /// The files to include in the `.deb` and the `.tar.gz`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents {
-    /// Files of the `.deb`, relative to `/`.
+    /// Files of the `.deb` and the `.rpm`, relative to `/`.
     pub(super) deb_files: Vec<Member>,
     /// Files of the tarball, relative to its top-level directory.
     pub(super) tarball_files: Vec<Member>,

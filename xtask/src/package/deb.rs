@@ -20,7 +20,7 @@ Architecture: @ARCHITECTURE@
 Maintainer: Proconsul <proconsul@example.invalid>
 Installed-Size: @SIZE@
 Depends: @DEPENDS@
-Recommends: ca-certificates
+Recommends: ca-certificates, python3
 Provides: consul (= @COMPATIBLE@)
 Conflicts: consul
 Replaces: consul

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use elf::endian::AnyEndian;
 use elf::{ElfBytes, abi};
 
+/// The oldest glibc on which a release must run: that of Amazon Linux 2.
+const OLDEST_GLIBC: &[u32] = &[2, 26];
+
 /// The platform requirements of a Linux executable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Executable {
@@ -45,13 +48,18 @@ impl Executable {
         Ok(Self { machine, debian_architecture, symbol_versions })
     }
 
+    pub(super) fn glibc_version(&self) -> Option<String> {
+        Some(format_version(self.symbol_versions.get("GLIBC")?))
+    }
+
+    pub(super) fn is_portable(&self) -> bool {
+        self.symbol_versions.get("GLIBC").is_none_or(|version| version.as_slice() <= OLDEST_GLIBC)
+    }
+
     /// Returns the Debian packages that provide the required libraries.
     pub(super) fn debian_packages(&self) -> Result<Vec<String>, String> {
         let package = |(family, version): (&String, &Vec<u32>)| match family.as_str() {
-            "GLIBC" => {
-                let numbers: Vec<String> = version.iter().map(u32::to_string).collect();
-                Ok(format!("libc6 (>= {})", numbers.join(".")))
-            }
+            "GLIBC" => Ok(format!("libc6 (>= {})", format_version(version))),
             "GCC" => Ok("libgcc-s1".to_owned()),
             other => Err(format!("the binary needs {other}, for which no Debian package is known")),
         };
@@ -63,6 +71,10 @@ impl Executable {
 pub(super) fn code_size(bytes: &[u8]) -> Option<u64> {
     let file = ElfBytes::<AnyEndian>::minimal_parse(bytes).ok()?;
     Some(file.section_header_by_name(".text").ok()??.sh_size)
+}
+
+fn format_version(numbers: &[u32]) -> String {
+    numbers.iter().map(u32::to_string).collect::<Vec<_>>().join(".")
 }
 
 /// Splits a symbol version such as `GLIBC_2.34` into family and numbers.

@@ -1,12 +1,14 @@
-//! Tests both archives by reading them back as dpkg and tar would.
+//! Tests the archives by reading them back as dpkg and tar would, and with `rpm`.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, Stdio};
 
 use flate2::read::GzDecoder;
+use product_tests::ecosystem;
+use product_tests::scratch::Scratch;
 
-use super::executable::Executable;
+use super::rpm::write as write_rpm;
 use super::*;
 
 /// The owner, group, mode and content of each archive entry, keyed by path. Directories have no
@@ -21,7 +23,7 @@ fn sample_release() -> Release {
     Release { version: "1.2.3".to_owned(), date: 1_700_000_000, executable }
 }
 
-fn build_sample_archives() -> [(String, Vec<u8>); 2] {
+fn build_sample_archives() -> [(String, Vec<u8>); 3] {
     let contents = Contents::read().unwrap();
     build_archives(&sample_release(), b"the binary", contents).unwrap()
 }
@@ -63,7 +65,7 @@ fn unpack_deb(bytes: &[u8]) -> (Files, Files) {
 
 #[test]
 fn deb_uses_consul_paths_and_root_ownership() {
-    let [(name, deb), _] = build_sample_archives();
+    let [(name, deb), ..] = build_sample_archives();
     assert_eq!(name, "proconsul_1.2.3_amd64.deb");
     let (_, files) = unpack_deb(&deb);
     for (path, (user, group, mode, bytes)) in &files {
@@ -103,7 +105,7 @@ fn deb_uses_consul_paths_and_root_ownership() {
 
 #[test]
 fn deb_replaces_consul_and_declares_dependencies() {
-    let [(_, deb), _] = build_sample_archives();
+    let [(_, deb), ..] = build_sample_archives();
     let (control_files, files) = unpack_deb(&deb);
     let control = String::from_utf8(control_files["control"].3.clone().unwrap()).unwrap();
     for field in [
@@ -112,6 +114,7 @@ fn deb_replaces_consul_and_declares_dependencies() {
         "Architecture: amd64",
         "Depends: passwd, procps, libgcc-s1, libc6 (>= 2.34)",
         "Provides: consul (= 1.22.0)",
+        "Recommends: ca-certificates, python3",
         "Conflicts: consul",
         "Replaces: consul",
     ] {
@@ -125,7 +128,7 @@ fn deb_replaces_consul_and_declares_dependencies() {
 
 #[test]
 fn packaged_docs_have_no_broken_links() {
-    let [(_, deb), _] = build_sample_archives();
+    let [(_, deb), ..] = build_sample_archives();
     let (_, files) = unpack_deb(&deb);
     for (path, file) in files.iter().filter(|(path, _)| path.ends_with(".md")) {
         let text = String::from_utf8(file.3.clone().unwrap()).unwrap();
@@ -139,7 +142,7 @@ fn packaged_docs_have_no_broken_links() {
 
 #[test]
 fn index_lists_every_packaged_page_and_no_design_note_is_packaged() {
-    let [(_, deb), _] = build_sample_archives();
+    let [(_, deb), ..] = build_sample_archives();
     let (_, files) = unpack_deb(&deb);
     let index = std::fs::read_to_string(product_tests::project::path("docs/README.md")).unwrap();
     let pages = files.keys().filter_map(|path| path.split_once("/doc/proconsul/docs/"));
@@ -167,7 +170,7 @@ fn resolve_link(page: &str, link: &str) -> String {
 
 #[test]
 fn maintainer_scripts_are_valid_executable_shell() {
-    let [(_, deb), _] = build_sample_archives();
+    let [(_, deb), ..] = build_sample_archives();
     let (control_files, _) = unpack_deb(&deb);
     for name in deb::MAINTAINER_SCRIPTS {
         let (_, _, mode, bytes) = &control_files[name];
@@ -182,7 +185,7 @@ fn maintainer_scripts_are_valid_executable_shell() {
 
 #[test]
 fn tarball_has_one_top_level_directory_with_binary() {
-    let [_, (name, bytes)] = build_sample_archives();
+    let [.., (name, bytes)] = build_sample_archives();
     assert_eq!(name, "proconsul-1.2.3-linux-x86_64.tar.gz");
     let files = unpack(&bytes);
     let folder = name.trim_end_matches(".tar.gz");
@@ -199,11 +202,85 @@ fn archives_are_reproducible() {
 }
 
 #[test]
-fn accepts_only_binary_option() {
-    let parse = |line| parse_binary_argument(&arguments::split_args(line));
-    assert_eq!(parse(""), Ok(None));
-    assert_eq!(parse("--binary x/consul"), Ok(Some(PathBuf::from("x/consul"))));
-    for line in ["x", "--binary", "--version=1", "--binary=a --binary=b"] {
+fn sha256sum_accepts_only_an_intact_archive() {
+    let scratch = Scratch::new("checksum").unwrap();
+    write_archive(scratch.dir(), "a.rpm", b"intact").unwrap();
+    let mut check = Command::new("sha256sum");
+    check.args(["--check", "a.rpm.sha256"]).current_dir(scratch.dir());
+    assert!(check.output().unwrap().status.success());
+    scratch.write("a.rpm", "damaged").unwrap();
+    assert!(!check.output().unwrap().status.success());
+}
+
+#[test]
+fn newer_glibc_fails_a_portable_build_and_is_reported_for_any_other() {
+    let mut executable = sample_release().executable;
+    assert!(check_portability(&executable, true).unwrap_err().contains("glibc 2.34"));
+    assert!(check_portability(&executable, false).unwrap().contains("not portable"));
+    for (minor, is_portable) in [(3, true), (26, true), (27, false)] {
+        executable.symbol_versions.insert("GLIBC".to_owned(), vec![2, minor]);
+        assert_eq!(check_portability(&executable, true).is_ok(), is_portable, "{minor}");
+    }
+}
+
+/// The root is Debian's, so rpm knows none of its packages, and must not check dependencies.
+const RPM_LIFECYCLE: &str = r#"
+cp -a "$BASE" root
+rm root/usr/bin/dpkg-divert
+mkdir -p root/run/systemd/system
+printf '#!/bin/sh\necho "$*" >> /calls\n' > root/bin/systemctl
+chmod +x root/bin/systemctl
+in_root() { rpm --root "$PWD/root" --dbpath /var/lib/rpm "$@"; }
+in_root --checksig new.rpm
+in_root --query --package --requires new.rpm | grep 'glibc >= 2'
+in_root --query --package --recommends new.rpm | grep -x python3
+
+in_root --install --nodeps old.rpm
+test "$(chroot root stat -c '%U %a' /etc/consul.d/consul.hcl)" = 'consul 640'
+test "$(chroot root stat -c %U /opt/consul)" = consul
+test "$(cat root/calls)" = daemon-reload
+echo edited | tee root/etc/consul.d/consul.hcl > root/opt/consul/data
+
+in_root --upgrade --nodeps new.rpm
+in_root --verify --nodeps proconsul
+chroot root consul version
+test "$(grep -v daemon-reload root/calls)" = 'try-restart consul.service'
+
+in_root --erase proconsul
+grep -x 'stop consul.service' root/calls
+test -z "$(find root/usr -name '*consul*')"
+grep -x edited root/etc/consul.d/consul.hcl
+grep -x edited root/opt/consul/data
+chroot root id consul
+"#;
+
+#[test]
+#[ignore = "release: package"]
+fn rpm_installs_upgrades_and_removes_the_package_and_keeps_the_data() {
+    let scratch = Scratch::new("rpm").unwrap();
+    let (new, consul) = read_binary(&binary::required_path(binary::BINARY_ENV)).unwrap();
+    let old = Release { version: "0.0.1".to_owned(), ..new.clone() };
+    for (name, release, bytes) in [("old.rpm", old, Vec::new()), ("new.rpm", new, consul)] {
+        let mut files = Contents::read().unwrap().deb_files;
+        files.push(Member::new("usr/bin/consul", 0o755, bytes));
+        std::fs::write(scratch.path(name), write_rpm(&release, &files).unwrap()).unwrap();
+    }
+    let mut shell = Command::new("sh");
+    shell.args(["-exc", RPM_LIFECYCLE]).env("BASE", ecosystem::prepare_host_root().unwrap());
+    let output = shell.current_dir(scratch.dir()).output().unwrap();
+    let trace = String::from_utf8_lossy(&output.stderr);
+    // rpm only warns if a script fails after the files have changed.
+    assert!(output.status.success() && !trace.contains("scriptlet failed"), "{trace}");
+}
+
+#[test]
+fn accepts_a_target_or_a_binary() {
+    let parse = |line| parse_source(&arguments::split_args(line));
+    assert_eq!(parse(""), Ok(Source::Build(ARCH)));
+    assert_eq!(parse("--target=arm64"), Ok(Source::Build("aarch64")));
+    assert_eq!(parse("--target x86_64-unknown-linux-gnu"), Ok(Source::Build("x86_64")));
+    assert_eq!(parse("--binary x/consul"), Ok(Source::File(PathBuf::from("x/consul"))));
+    for line in ["x", "--binary", "--version=1", "--target=mips", "--binary=a --target=arm64"] {
         assert!(parse(line).is_err(), "{line}");
     }
 }
