@@ -33,7 +33,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   assertNoPageErrors();
 });
 
-test("a call is available only while its proxies run", async (t) => {
+test("a call is OK only while its proxies run", async (t) => {
   t.after(async () => {
     stopWorkloads();
     for (const name of ["kiosk", "ledger"]) await first.request("PUT", `/v1/agent/service/deregister/${name}`);
@@ -44,25 +44,25 @@ test("a call is available only while its proxies run", async (t) => {
   const sidecar = await runService(first, "kiosk", { upstreams: [{ DestinationName: "ledger" }] });
   const page = await open();
   await page.goto(first.page("services/ledger/topology"));
-  await expect(page.locator('.edge[data-state="Available"]')).isVisible();
+  await expect(page.locator('.edge[data-state="OK"]')).isVisible();
   sidecar.kill("SIGKILL");
   await expect(page.locator('.edge[data-state="Broken"]', { hasText: "Proxy fault" })).isVisible();
   await expect(callTo(page, "ledger").getByText("is disconnected from its agent")).isVisible();
   assertNoPageErrors();
 });
 
-/** Returns the defects of the wide graph: edges that miss their card, labels that overlap, and clipped names. */
+/** Returns the defects of the graph: edges that miss their card, labels that overlap, and clipped names. */
 function findLayoutDefects() {
   const all = (/** @type {string} */ selector) => [...document.querySelectorAll(selector)];
   const defects = [];
   for (const edge of all(".edge")) {
-    const hubs = all(`#${edge.closest(".graph")?.id} [data-side="middle"] .node`);
-    const path = /** @type {SVGPathElement} */ (edge.querySelector(".line path"));
-    const end = path.getPointAtLength(edge.closest('[data-side="in"]') ? path.getTotalLength() : 0);
-    const { x, y } = new DOMPoint(end.x, end.y).matrixTransform(path.getScreenCTM() ?? undefined);
-    const name = edge.querySelector(".near")?.textContent?.replace(/^\w+ /, "");
-    const box = hubs.find((hub) => !name || hub.getAttribute("title")?.startsWith(`${name},`))?.getBoundingClientRect();
-    if (!box || y < box.top + 4 || y > box.bottom - 4 || x < box.left - 10 || x > box.right + 2) defects.push(`${edge.id} misses its card`);
+    const path = /** @type {SVGPathElement} */ (edge.querySelector(".line"));
+    for (const [name, length] of Object.entries({ from: 0, to: path.getTotalLength() })) {
+      const end = path.getPointAtLength(length);
+      const { x, y } = new DOMPoint(end.x, end.y).matrixTransform(path.getScreenCTM() ?? undefined);
+      const box = document.getElementById(edge.getAttribute(`data-${name}`) ?? "")?.getBoundingClientRect();
+      if (!box || y < box.top - 9 || y > box.bottom || x < box.left - 9 || x > box.right + 9) defects.push(`${edge.id} misses its card`);
+    }
   }
   const boxes = all(".graph :is(.node, .pill)").map((element) => ({ element, box: element.getBoundingClientRect() }));
   for (const [index, { element, box }] of boxes.entries()) {
@@ -73,8 +73,8 @@ function findLayoutDefects() {
 }
 
 test("a crowded graph with long and hostile names stays legible at every width", async (t) => {
-  const hostile = '"></svg><img src=x onerror=f()>';
-  const callers = Array.from({ length: 13 }, (_, index) => `settlement-reconciliation-worker-eu-west-${index}`);
+  const hostile = '"></svg><img src=x onerror=f>';
+  const callers = Array.from({ length: 25 }, (_, index) => `settlement-reconciliation-worker-eu-west-${index}`);
   const Node = "mesh-02";
   t.after(() => first.request("PUT", "/v1/catalog/deregister", { Node }));
   for (const [index, name] of callers.entries()) {
@@ -85,7 +85,7 @@ test("a crowded graph with long and hostile names stays legible at every width",
   for (const path of ["services/inventory/topology", "topology"]) {
     await page.setViewportSize({ width: 1440, height: 900 });
     await page.goto(first.page(path));
-    await expect(page.getByRole("link", { name: "not drawn" }).first()).isVisible();
+    await expect(page.getByText("Not drawn:")).isVisible();
     assert.deepEqual(await page.evaluate(findLayoutDefects), [], path);
     assert.deepEqual(await findViolations(page), [], path);
   }
@@ -103,6 +103,26 @@ test("a crowded graph with long and hostile names stays legible at every width",
       assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${path} at ${width} px`);
     }
   }
+  assertNoPageErrors();
+});
+
+test("the keyboard selects a service, whose paths stay highlighted in a live update", async (t) => {
+  const Node = "mesh-03";
+  t.after(() => first.request("PUT", "/v1/catalog/deregister", { Node }));
+  const link = (/** @type {string} */ from, /** @type {string} */ DestinationName) => registerInMesh(first, from, { Node, Upstreams: [{ DestinationName, LocalBindPort: 9191 }] });
+  await link("hop1", "hop2");
+  await link("hop2", "hop3");
+  await link("hop8", "hop9");
+  const page = await open();
+  await page.goto(first.page("topology?filter=hop"));
+  await page.locator("#graph").getByRole("link", { name: /^hop1/ }).press("Enter");
+  await expect(page.locator(".node[aria-current]:focus", { hasText: "hop1" })).isVisible();
+  await link("hop3", "hop1");
+  await expect(page.locator(".edge:not([data-dimmed])", { hasText: "hop3 to hop1" })).isVisible();
+  await expect(page.locator(".edge[data-dimmed]", { hasText: "hop8 to hop9" })).isVisible();
+  assert.deepEqual(await findViolations(page), []);
+  await page.keyboard.press("Enter");
+  await expect(page.getByText("Select a service to follow its paths.")).isVisible();
   assertNoPageErrors();
 });
 

@@ -18,7 +18,7 @@ await page.waitForFunction((settled) => {
   const hasFinalFigures = document.querySelectorAll(".edge[data-busy]").length === 8 && document.querySelectorAll(".edge [data-failed]").length === 1;
   return hasFinalFigures && Object.entries(settled).every(([word, count]) => labels.filter((label) => label === word).length === count);
 }, SETTLED, { timeout: 120_000 });
-await page.locator("#graphs").screenshot({ path: PICTURE });
+await page.locator("#graph").screenshot({ path: PICTURE });
 console.log(`Written: ${PICTURE}`);
 stopWorkloads();
 await close();

@@ -33,13 +33,13 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   const importer = await open({ width: 360 });
   await exporter.goto(first.page("topology?filter=quotes"));
   await importer.goto(second.page("topology?filter=quotes"));
-  const graphs = [importer.locator("#graph"), exporter.locator("#graph"), exporter.locator("#local-graph")];
+  const edges = [importer.locator(".edge"), ...["broker", "ticker"].map((name) => exporter.locator(`.edge[data-from$="-${name}"]`))];
   const allShow = async (/** @type {string} */ state, /** @type {RegExp} */ hasText) => {
-    for (const graph of graphs) await expect(graph.locator(`.edge[data-state="${state}"]`, { hasText })).isVisible();
+    for (const edge of edges) await expect(edge.and(edge.page().locator(`[data-state="${state}"]`, { hasText }))).isVisible();
   };
-  await expect(importer.locator('.edge[data-state="Broken"]', { hasText: "Denied" })).isVisible();
+  await expect(importer.locator('.edge[data-state="Warning"]', { hasText: "Denied" })).isVisible();
   await decide("allow");
-  await allShow("Available", /No recent calls/);
+  await allShow("OK", /No recent calls/);
   assert.equal(await exporter.locator(".edge .pill").count(), 0);
 
   // Only the form sends a request to the application, and a link does not.
@@ -56,7 +56,7 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   keepCalling("ticker", "quotes");
   keepCalling("broker", "quotes");
   await expect(importer.locator(".edge", { hasText: /req\/s · [\d.]+ m?s/ })).isVisible();
-  await allShow("Available", /req\/s/);
+  await allShow("OK", /req\/s/);
   await configure("service-defaults", { Protocol: "http", LocalRequestTimeoutMs: 5 });
   await allShow("Broken", /Calls fail.*% fail/);
   for (const page of [importer, exporter]) {
@@ -72,6 +72,6 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   await pages.goto(second.page(`peers?delete=${first.name}`));
   await expect(pages.getByRole("dialog").getByText(/^Calls from broker to .*quotes will fail/)).isVisible();
   await configure("service-defaults", { Protocol: "http" });
-  await allShow("Available", /req\/s/);
+  await allShow("OK", /req\/s/);
   assertNoPageErrors();
 });

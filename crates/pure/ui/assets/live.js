@@ -107,6 +107,7 @@ let isTouched = false;
 function search(field) {
   const next = new URL(field.dataset.search ?? "", location.href);
   next.searchParams.delete("page");
+  next.searchParams.delete("focus");
   if (field.value) next.searchParams.set("filter", field.value);
   history.replaceState(null, "", next);
   refresh().catch(reportOffline);
@@ -123,10 +124,13 @@ function isPage({ href, target, pathname, search, hash, origin }) {
   return href && !target && !isAnchor && origin === location.origin && pathname.startsWith(document.body.dataset.base ?? "/ui/");
 }
 
-/** Converts a link in an SVG graph, which lacks the URL properties. @param {Element | null} link */
-function asHtmlLink(link) {
-  if (!link || link instanceof HTMLAnchorElement) return link;
-  return Object.assign(document.createElement("a"), { href: link.getAttribute("href") ?? "" });
+/** Changes the graph's selection in place, and keeps the focus on the card. @param {HTMLAnchorElement} link */
+async function selectCard(link) {
+  history.pushState(null, "", link.href);
+  await refresh();
+  const card = find(".node[aria-current]");
+  (card ?? (link.isConnected ? link : find("#graph-canvas")))?.focus({ preventScroll: true });
+  card?.scrollIntoView({ block: "nearest", inline: "center" });
 }
 
 document.addEventListener("click", (event) => {
@@ -134,7 +138,7 @@ document.addEventListener("click", (event) => {
   const closest = (/** @type {string} */ selector) => /** @type {HTMLElement | null} */ (target.closest(selector));
   if (event.button || event.ctrlKey || event.metaKey || event.shiftKey) return;
   const [dialogLink, closeButton, copyButton] = [closest("a[data-dialog]"), closest("dialog [data-close]"), closest("[data-copy]")];
-  const [showButton, provider, link] = [closest("[data-show]"), closest("[data-provider]"), asHtmlLink(target.closest("a"))];
+  const [showButton, provider, link] = [closest("[data-show]"), closest("[data-provider]"), target.closest("a")];
   if (dialogLink) {
     event.preventDefault();
     openDialog(/** @type {HTMLAnchorElement} */ (dialogLink).href, dialogLink).catch(reportOffline);
@@ -148,7 +152,10 @@ document.addEventListener("click", (event) => {
   else if (closest("[data-log-out]")) logOut();
   else if (closest("[data-hide]")) /** @type {HTMLElement} */ (closest(".toast")).hidden = true;
   else if (closest("[data-pause]")) togglePause(/** @type {HTMLElement} */ (closest("[data-pause]")));
-  else if (link && hasToken() && isPage(link)) {
+  else if (link && "select" in link.dataset) {
+    event.preventDefault();
+    selectCard(link).catch(reportOffline);
+  } else if (link && hasToken() && isPage(link)) {
     event.preventDefault();
     navigate(link.href).catch(reportOffline);
   }

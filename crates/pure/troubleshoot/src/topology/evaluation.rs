@@ -233,7 +233,9 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     let mut text = paragraph(&recent.summary, &[]);
     let is_named = reasons.iter().any(|it| it.state <= state);
     if let Some(cause) = recent.cause.as_ref().filter(|_| !is_named) {
-        text = format!("{text} {}", paragraph(&cause.summary, &cause.details()));
+        let explanation = paragraph(&cause.summary, &cause.details());
+        let is_repeated = recent.summary.ends_with(&cause.summary);
+        text = if is_repeated { explanation } else { format!("{text} {explanation}") };
     }
     let code = recent.cause.as_ref().map_or(Code::TrafficFailing, |it| it.code.clone());
     reasons.insert(position, Reason { label, ..reason(state, code, text) });

@@ -123,7 +123,7 @@ impl PageTraffic {
                 traffic.services = by_service(&pairs);
                 return Some(traffic);
             }
-            // The graphs draw every other call.
+            // The graph draws every other call.
             (PageKind::Mesh(_), _) => pairs.retain(|pair| pair.destination.is_none()),
             (_, Some(service)) => {
                 max_pairs = MAX_PAIRS_OF_SERVICE;

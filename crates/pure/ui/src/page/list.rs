@@ -30,6 +30,9 @@ pub struct ListOptions {
     /// Puts every row on one page (query parameter `all`). No link sets it, because it is slow.
     #[serde(default)]
     pub shows_all: bool,
+    /// ID of the selected card of the topology graph (query parameter `focus`).
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub focus: Str,
 }
 
 /// Sort order of a list.
@@ -56,6 +59,7 @@ impl ListOptions {
                 "peer" => list.peer = value.as_str().into(),
                 "sort" if value.to_ascii_lowercase().starts_with("name") => list.sort = Sort::Name,
                 "page" => list.page = value.parse::<usize>().unwrap_or(1).saturating_sub(1),
+                "focus" => list.focus = value.as_str().into(),
                 "all" => list.shows_all = true,
                 _ => {}
             }
@@ -75,6 +79,7 @@ impl ListOptions {
             ("filter", &*self.text),
             ("status", &*self.status),
             ("peer", &*self.peer),
+            ("focus", &*self.focus),
             ("sort", sort),
             ("page", page.as_str()),
             ("all", if self.shows_all { "1" } else { "" }),
@@ -134,7 +139,7 @@ mod tests {
 
     #[test]
     fn list_options_round_trip_through_query() {
-        let query = "?filter=a%20b&status=critical&peer=east&sort=name&page=3&all=1";
+        let query = "?filter=a%20b&status=critical&peer=east&focus=x&sort=name&page=3&all=1";
         assert_eq!(read(&query[1..]).query(), query);
         assert_eq!(read("sort=Name%3Aasc&filter=").query(), "?sort=name");
         assert_eq!(ListOptions::default().query(), "");

@@ -312,9 +312,9 @@ fn topology(sample: &SampleCluster, start: &str, allows_peers: bool) -> Status {
     let html = sample.data(page).html(&Shell { intention_policy, ..shell() });
     let row = call(&html, start);
     match row.split(' ').next().unwrap() {
-        "Available" => Status::Ok,
+        "OK" => Status::Ok,
         "Unknown" => Unknown,
-        "Degraded" => Warning,
+        "Warning" => Warning,
         "Broken" | "Blocked" => Broken,
         _ => panic!("{row}"),
     }
@@ -430,7 +430,7 @@ fn all_three_agree_on_the_state_of_the_peering() {
     // The state, the stream's error, whether `api` is imported, the status of the call, and the
     // labels of the doctor, which is about the stream, and of the graph.
     for (state, trouble, has_instances, status, label, edge) in [
-        (Active, None, true, Status::Ok, "OK", "hide\">Available<"),
+        (Active, None, true, Status::Ok, "OK", "hide\">OK<"),
         (Active, Some("too large"), true, Warning, IMPAIRED, "Peer degraded"),
         (Failing, Some("refused"), true, Warning, "BROKEN", "Peer offline"),
         (Failing, Some("refused"), false, Broken, "BROKEN", "No peering"),
@@ -516,7 +516,7 @@ fn topology_shows_the_routes_of_an_api_gateway() {
         "Routes": [{"Match": {"HTTP": {"PathPrefix": "/d"}}, "Destination": {"Service": "docs"}}]}));
     let jwt = json!({"JWT": {"Providers": [{"Name": "sso"}]}});
     for (listener, filters, state) in
-        [("http", json!({}), "Available"), ("http", jwt, "Unknown"), ("other", json!({}), "Broken")]
+        [("http", json!({}), "OK"), ("http", jwt, "Unknown"), ("other", json!({}), "Broken")]
     {
         sample.write_config_entry(&json!({"Kind": "http-route", "Name": "all",
             "Parents": [{"Name": "edge", "SectionName": listener}],

@@ -7,6 +7,7 @@ mod changes;
 mod decisions;
 mod editing;
 mod escaping;
+mod graph;
 mod health;
 mod lists;
 mod mesh_pages;

@@ -92,7 +92,7 @@ fn routing_marks_the_failover_target_that_takes_over() {
 #[test]
 fn instance_page_has_upstreams_metadata_and_notes() {
     let html = shop().html("fra1/services/web/instances/n1/web-1/health-checks");
-    assert!(row(&html, "api").starts_with("api Degraded 127.0.0.1:9191 Allow"), "{html}");
+    assert!(row(&html, "api").starts_with("api Warning 127.0.0.1:9191 Allow"), "{html}");
     assert!(html.contains("<dt>version</dt><dd>1</dd>") && html.contains("Page the shop team"));
     assert!(html.contains("first line …</code></summary>") && html.contains("line\nsecond line"));
 }

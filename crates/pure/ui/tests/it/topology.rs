@@ -36,7 +36,7 @@ fn assert_call(html: &str, start: &str, state: &str, reason: &str) {
 fn intentions_are_evaluated_for_the_targets_of_the_chain() {
     let html = shop().html("fra1/services/web/topology");
     let api = call(&html, "web → calls api");
-    assert!(api.starts_with("Degraded Allow 1 of 1 healthy Not reported The subset v2"), "{api}");
+    assert!(api.starts_with("Warning Allow 1 of 1 healthy Not reported The subset v2"), "{api}");
     let admin = call(&html, "web → calls admin");
     assert!(admin.starts_with("Broken Deny") && admin.contains("routed from api"), "{admin}");
     assert!(rows(&html)[0].starts_with("web → calls admin"));
@@ -48,7 +48,7 @@ fn default_policy_decides_without_an_intention() {
     let mut sample = SampleCluster::empty();
     mesh_service(&mut sample, "web", "passing", &json!([upstream("db", "")]));
     mesh_service(&mut sample, "db", "passing", &json!([]));
-    for (allows_local, expected) in [(true, "Available Allow"), (false, "Broken Deny")] {
+    for (allows_local, expected) in [(true, "OK Allow"), (false, "Broken Deny")] {
         let intention_policy = IntentionPolicy { allows_local, allows_peers: false };
         let html =
             sample.data("fra1/services/db/topology").html(&Shell { intention_policy, ..shell() });
@@ -95,7 +95,7 @@ fn peer_callers_are_denied_unless_the_service_is_exported() {
     sample.write_config_entry(&json!({"Kind": "exported-services", "Name": "default",
         "Services": [{"Name": "api", "Consumers": [{"Peer": "ams1"}]}]}));
     let html = sample.html("fra1/topology?peer=ams1");
-    assert!(call(&html, "picking in ams1 → calls api").starts_with("Available Allow"));
+    assert!(call(&html, "picking in ams1 → calls api").starts_with("OK Allow"));
     assert!(rows(&html).iter().all(|row| row.contains(" in ams1 ")), "{:#?}", rows(&html));
 }
 
@@ -105,10 +105,10 @@ fn proxy_status_decides_although_all_checks_pass() {
     let warnings = vec!["access logs are not supported".to_owned()];
     for (proxy, status, state, reason) in [
         ("web", with(ConfigState::Denied), "Broken", "rejected token"),
-        ("web", with(ConfigState::Rejected), "Degraded", "rejected its configuration"),
+        ("web", with(ConfigState::Rejected), "Warning", "rejected its configuration"),
         ("db", with(ConfigState::Disconnected), "Unknown", "is disconnected"),
         ("db", None, "Unknown", "no agent has reported it"),
-        ("db", Some(ProxyStatus { warnings, ..running() }), "Available", ""),
+        ("db", Some(ProxyStatus { warnings, ..running() }), "OK", ""),
     ] {
         let (mut sample, id) = (web_and_db(), format!("{proxy}-sidecar-proxy"));
         let is_faulty = status.as_ref().is_some_and(|it| it.state != ConfigState::Current);
@@ -125,9 +125,9 @@ fn proxy_status_decides_although_all_checks_pass() {
 fn call_from_a_peer_needs_an_active_peering() {
     let mut sample = web_and_db();
     let cases = [
-        ("ams1", "Available", ""),
-        ("billing", "Degraded", "does not deliver"),
-        ("warehouse-gdansk", "Degraded", "is FAILING"),
+        ("ams1", "OK", ""),
+        ("billing", "Warning", "does not deliver"),
+        ("warehouse-gdansk", "Warning", "is FAILING"),
         ("store-porto", "Blocked", "is PENDING"),
         ("store-lille", "Blocked", "is TERMINATED"),
         ("nosuch", "Blocked", "no peer named nosuch"),
@@ -201,7 +201,7 @@ fn healthy_terminating_gateway_does_not_vouch_for_a_missing_service() {
     let page = "fra1/services/web/topology";
     assert_call(&sample.html(page), "web → calls db", "Broken", "No instance of db is registered");
     register(&mut sample, json!({"ID": "db", "Service": "db", "Port": 5_432}), "passing");
-    assert_call(&sample.html(page), "web → calls db", "Available", "via terminating gateway");
+    assert_call(&sample.html(page), "web → calls db", "OK", "via terminating gateway");
     let failing = flow(Inbound, ["web", "db"], &[(Reason::Tls, 100)]);
     sample.flows.insert("egress".to_owned(), vec![failing]);
     for source in ["web", "egress"] {
@@ -223,7 +223,7 @@ fn second_upstream_to_the_same_service_adds_its_subset() {
     assert_call(
         &sample.html("fra1/services/db/topology"),
         "web → calls db",
-        "Degraded",
+        "Warning",
         "subset v2",
     );
 }
@@ -244,7 +244,7 @@ fn services_that_acls_hide_are_not_named() {
     assert_call(&page, "web → calls Services hidden by ACLs", "Unknown", "needs service:read");
     let page = html("fra1/services/web/topology", &wider);
     assert_call(&page, "web → calls api", "Unknown Allow", "hide the sidecars");
-    assert!(!page.contains("admin") && !page.contains("hide\">Available<"), "{page}");
+    assert!(!page.contains("admin") && !page.contains("hide\">OK<"), "{page}");
     for path in ["api/routing", "api/topology"] {
         assert!(!sample.data_with_rules(&format!("fra1/services/{path}"), &rules).is_found());
     }
@@ -266,8 +266,8 @@ fn graph_is_bounded_and_keeps_the_broken_call_in_view() {
         "Sources": [{"Name": "app-299", "Action": "deny"}]}));
     let html = sample.html("fra1/services/db/topology");
     let (graph, _) = html.split_once("<table").unwrap();
-    assert_eq!(graph.matches("class=\"edge\"").count(), 12);
-    assert!(graph.contains("app-299") && graph.contains("<b>288</b>"), "{graph}");
+    assert_eq!(graph.matches("class=\"edge\"").count(), 24);
+    assert!(graph.contains("app-299") && graph.contains("<b>276</b>"), "{graph}");
     assert_eq!(rows(&html).len(), 50);
     let html = sample.html("fra1/services/db/topology?filter=app-150");
     assert_eq!((html.matches("class=\"edge\"").count(), rows(&html).len()), (1, 1));
@@ -281,12 +281,12 @@ fn report(sample: &mut SampleCluster, service: &str, flows: &[Flow]) {
 fn idle_call_differs_from_an_unreported_one_and_a_healthy_one_has_no_label() {
     let mut sample = web_and_db();
     let page = "fra1/topology?filter=web";
-    assert_call(&sample.html(page), "web → calls db", "Available", "Not reported");
+    assert_call(&sample.html(page), "web → calls db", "OK", "Not reported");
     report(&mut sample, "web", &[]);
-    assert_call(&sample.html(page), "web → calls db", "Available", "No recent calls");
+    assert_call(&sample.html(page), "web → calls db", "OK", "No recent calls");
     report(&mut sample, "web", &[flow(Outbound, ["web", "DB"], &[])]);
     let html = sample.html(page);
-    assert_call(&html, "web → calls db", "Available", "10 req/s 0% 12 ms Check call");
+    assert_call(&html, "web → calls db", "OK", "10 req/s 0% 12 ms Check call");
     assert!(html.contains("10 req/s · 12 ms") && !html.contains("class=\"pill\""), "{html}");
 }
 
@@ -322,13 +322,13 @@ fn failures_of_a_split_count_for_the_target_that_explains_them() {
     );
     let html = sample.html("fra1/topology");
     assert_call(&html, "web → calls next", "Broken", "request timeout");
-    assert_call(&html, "web → calls db", "Available", " 0% ");
+    assert_call(&html, "web → calls db", "OK", " 0% ");
 }
 
 #[test]
 fn traffic_decides_if_the_peer_cannot_be_asked() {
     let mut sample = shop();
-    for (failed, state) in [(0, "Available"), (100, "Broken")] {
+    for (failed, state) in [(0, "OK"), (100, "Broken")] {
         report(
             &mut sample,
             "web",
@@ -346,7 +346,7 @@ fn fault_of_many_local_calls_is_spelled_out_once() {
         mesh_service(&mut sample, &format!("app-{index}"), "passing", &json!([upstream("db", "")]));
     }
     let html = sample.html("fra1/topology");
-    assert_eq!(html.matches("class=\"edge\"").count(), 12);
+    assert_eq!(html.matches("class=\"edge\"").count(), 24);
     assert_eq!((rows(&html).len(), html.matches("<summary>Down<").count()), (40, 39));
 }
 
@@ -358,7 +358,7 @@ fn idle_sidecar_does_not_speak_for_one_that_does_not_report() {
     register(&mut sample, old, "passing");
     sample.proxies.insert("old".to_owned(), running());
     report(&mut sample, "web", &[]);
-    assert_call(&sample.html("fra1/topology"), "web → calls db", "Available", "Not reported");
+    assert_call(&sample.html("fra1/topology"), "web → calls db", "OK", "Not reported");
     let failing = flow(Inbound, ["web", "db"], &[(Reason::ConnectFailed, 100)]);
     report(&mut sample, "db", &[Flow { is_http: false, ..failing }]);
     assert_call(&sample.html("fra1/topology"), "web → calls db", "Broken", "cannot connect");

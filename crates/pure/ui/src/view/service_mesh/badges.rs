@@ -1,20 +1,22 @@
 //! The badges for the state of a call and for the decision of its intentions.
 
+use model::mesh::traffic::FlowState;
 use troubleshoot::{
     authorization::Verdict,
+    report::Status,
     topology::{Call, CallState, Origin},
 };
 
 use super::party::UNKNOWN;
 use crate::{
     context::{Badge, Tone},
-    view::rule::effect_badge,
+    view::{findings::status_badge, rule::effect_badge},
 };
 
-pub(super) const BROKEN: Badge = Badge::small(Tone::Bad, "critical", "Broken");
-pub(super) const DEGRADED: Badge = Badge::small(Tone::Warn, "warning", "Degraded");
+pub(super) const BROKEN: Badge = status_badge(Status::Broken);
+pub(super) const WARNING: Badge = status_badge(Status::Warning);
 pub(super) const BLOCKED: Badge = Badge::small(Tone::None, "lock", "Blocked");
-pub(super) const AVAILABLE: Badge = Badge::small(Tone::Ok, "passing", "Available");
+pub(super) const OK: Badge = status_badge(Status::Ok);
 
 /// Returns the sort key of a call's state, worst first. A blocked call precedes an unknown one,
 /// because a blocked call is certain to fail.
@@ -28,13 +30,33 @@ pub(super) fn rank(state: Badge) -> u8 {
     }
 }
 
-pub(super) const fn state_badge(state: CallState) -> Badge {
+/// Returns the status of a call whose worst reason has `state`. As on the Overview and in `doctor`,
+/// observed failures decide it, and a fault of an unused upstream is a warning.
+pub(super) fn state_badge(call: &Call, state: CallState) -> Badge {
+    let from = &call.source.service;
+    let is_broken = state == CallState::Broken;
+    // A proxy that is down counts no failures, so its figures prove nothing.
+    let is_uncounted = is_broken && call.source.proxy_fault.as_ref().is_some_and(|it| it.is_total);
+    let recent = call.recent.as_ref().filter(|_| !from.is_wildcard() && !is_uncounted);
+    match recent.map(|it| (it.state, it.status)) {
+        // A peer's calls may fail before they reach a proxy of this cluster.
+        Some((FlowState::Idle, Status::Ok)) if is_broken && from.peer.is_local() => WARNING,
+        // A fault may have begun after the latest call.
+        None | Some((FlowState::Idle, _) | (FlowState::Succeeding, Status::Ok)) => {
+            predicted_badge(state)
+        }
+        Some((_, Status::Ok)) if is_broken => BROKEN,
+        Some((_, status)) => status_badge(status),
+    }
+}
+
+const fn predicted_badge(state: CallState) -> Badge {
     match state {
         CallState::Broken => BROKEN,
-        CallState::Degraded => DEGRADED,
+        CallState::Degraded => WARNING,
         CallState::Blocked => BLOCKED,
         CallState::Unknown => UNKNOWN,
-        CallState::Available => AVAILABLE,
+        CallState::Available => OK,
     }
 }
 

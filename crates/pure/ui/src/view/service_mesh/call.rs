@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use askama::{Template, filters::HtmlSafe};
 use model::Str;
-use troubleshoot::topology::{Call, CallContext, Origin, ServiceRef, evaluate};
+use troubleshoot::topology::{Call, CallContext, CallState, Origin, ServiceRef, evaluate};
 
 use super::{
-    badges::{AVAILABLE, DEGRADED, decision_badge, rank, state_badge},
+    badges::{BROKEN, WARNING, decision_badge, rank, state_badge},
     party::{PartyLabel, prefix},
 };
 use crate::{
@@ -25,7 +25,9 @@ pub(super) struct CallRow {
     pub(super) source: PartyLabel,
     pub(super) destination: PartyLabel,
     pub(super) state: Badge,
-    /// The cause of `state` in at most two words; empty if nothing needs attention.
+    /// `true` if the path has a fault, even if the recent calls are OK.
+    pub(super) has_fault: bool,
+    /// The worst reason in at most two words; empty if nothing needs attention.
     pub(super) label: &'static str,
     pub(super) decision: Badge,
     pub(super) has_gateway: bool,
@@ -63,6 +65,11 @@ impl CallRow {
             is_peering_degraded: peer.is_some_and(|peer| peer.is_degraded()),
         };
         let reasons = evaluate(call, &facts);
+        let worst = reasons.first().map_or(CallState::Available, |reason| reason.state);
+        let state = state_badge(call, worst);
+        let is_prediction = worst == CallState::Broken && state.word != BROKEN.word;
+        let texts = reasons.iter().map(|reason| reason.text.as_str());
+        let texts = is_prediction.then_some("A new call would fail.").into_iter().chain(texts);
         let is_summary = from.is_wildcard() || to.is_wildcard();
         let is_named = from.is_in_catalog() && to.is_in_catalog();
         let is_measured = is_named && from.peer.is_local();
@@ -74,9 +81,10 @@ impl CallRow {
             );
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
-            state: reasons.first().map_or(AVAILABLE, |reason| state_badge(reason.state)),
+            state,
+            has_fault: worst <= CallState::Degraded,
             label: reasons.first().map_or("", |reason| reason.label),
-            note: reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join(" "),
+            note: texts.collect::<Vec<_>>().join(" "),
             is_note_collapsed: false,
             figures: call.recent.as_ref().filter(|_| !is_summary).and_then(Figures::new),
             no_figures: match &call.recent {
@@ -110,8 +118,16 @@ impl CallRow {
         calls: impl IntoIterator<Item = &'c Call>,
     ) -> Vec<Self> {
         let mut rows: Vec<Self> = calls.into_iter().map(|call| Self::new(context, call)).collect();
-        rows.sort_by_key(|row| (rank(row.state), row.figures.is_none()));
+        rows.sort_by_key(|row| (!row.has_fault, rank(row.state), row.figures.is_none()));
         rows
+    }
+
+    pub(super) fn label_icon(&self) -> &'static str {
+        if self.has_fault && self.state.word != BROKEN.word {
+            WARNING.icon
+        } else {
+            self.state.icon
+        }
     }
 
     /// Returns the cluster at the far end of a call that crosses a peering.
@@ -220,7 +236,7 @@ impl CallTable {
         // fault and its label already names the cause.
         let mut shown = BTreeSet::new();
         for row in rows.iter_mut().filter(|row| !row.note.is_empty()) {
-            let label_suffices = rank(row.state) > rank(DEGRADED) && row.label != row.state.word;
+            let label_suffices = !row.has_fault && row.label != row.state.word;
             row.is_note_collapsed = label_suffices || !shown.insert(row.note.clone());
         }
         Self { caption, rows, has_rates: context.shell.metrics == FeatureState::On }

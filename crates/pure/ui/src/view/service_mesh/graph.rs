@@ -1,203 +1,309 @@
-//! Lays out calls in three columns: their sources, this page's services, and their destinations.
+//! Draws calls as one layered graph, with a card for each service and a box for each peer.
 //!
-//! Cards and labels are HTML, so the browser fits their text, and the style sheet stacks the
-//! columns on a narrow screen. Only the edges are SVG. Each has a slot of its own beside its outer
-//! card, so labels never overlap. The Content Security Policy forbids inline positions, so this
-//! module repeats the vertical layout of `graph.css` to aim the edges. Lengths are in CSS pixels.
+//! The members of a peer group share a box, in which their services of one name share a card. An
+//! edge can therefore stand for several calls, and shows the worst. The graph is SVG, because the
+//! Content Security Policy forbids inline positions. Cards and labels are HTML within it, so the
+//! browser fits their text. The selection is part of the URL, so it survives live updates.
+
+mod layout;
+mod scope;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use askama::{Template, filters::HtmlSafe};
+use askama::Template;
 use troubleshoot::topology::Presence;
 
+pub(super) use self::scope::MAX_EDGES;
+use self::{
+    layout::{Ends, Layout, Rect, Route},
+    scope::Scope,
+};
 use super::{
-    badges::{AVAILABLE, BLOCKED, BROKEN, DEGRADED, rank},
+    badges::{BLOCKED, BROKEN, OK, WARNING, rank},
     call::CallRow,
     party::{PartyLabel, UNKNOWN},
 };
 use crate::{
     context::{Badge, RenderContext},
-    page::Tab,
+    page::{ListOptions, MeshPage, Tab},
     url::element_id,
 };
 
-/// Maximum number of edges on each side.
-pub(super) const MAX_EDGES: usize = 12;
-/// Height of an edge's slot, and of a card with one edge.
-const SLOT: usize = 56;
-/// Height of a middle card with more than [`FEW_EDGES`] on a side.
-const TALL_CARD: usize = 144;
-const FEW_EDGES: usize = 4;
-/// Distance between the ends of two edges at a middle card.
-const PITCH: usize = 11;
-/// Sum of the margins above and below a card.
-const CARD_MARGIN: usize = 8;
-const GROUP_HEADER: usize = 46;
-const GROUP_FOOTER: usize = 6;
-const GROUP_GAP: usize = 12;
-/// Rounds of reordering.
-const SWEEPS: usize = 3;
 /// Characters that fit on the two lines of a card's name.
-const NAME_CHARS: usize = 35;
+const NAME_CHARS: usize = 29;
 
-const LEGEND: [Badge; 5] = [AVAILABLE, UNKNOWN, BLOCKED, DEGRADED, BROKEN];
+const LEGEND: [Badge; 5] = [OK, UNKNOWN, BLOCKED, WARNING, BROKEN];
 
-#[derive(Clone, Debug, Template)]
+#[derive(Clone, Debug, Default, Template)]
 #[template(path = "graph.html")]
 pub(super) struct Graph<'a> {
-    id: &'static str,
     label: String,
-    middle: Cluster,
-    hubs: Vec<Hub<'a>>,
-    /// Sources, then destinations.
-    sides: [Side<'a>; 2],
-    legend: [Badge; 5],
+    /// `true` on a service's tab, where a card leads to its own tab instead of being selected.
+    is_tab: bool,
+    selected: Option<&'a PartyLabel>,
+    /// `true` if the URL selects a service that has none of the calls.
+    is_selection_missing: bool,
+    /// URL of the Topology page: from a tab with its service selected, otherwise with none.
+    topology_url: String,
+    /// URL of the selection without the filters that may cut its paths; empty if there are none.
+    unfiltered_url: String,
+    /// The health and the number of the local mesh gateways.
+    pub(super) gateways: Option<(Badge, String)>,
+    bounds: Rect,
+    boxes: Vec<Cluster>,
+    cards: Vec<Card<'a>>,
+    edges: Vec<Edge<'a>>,
+    /// Description of the part that is drawn.
+    scope: String,
+    /// Number of calls in each state that are not drawn, worst first, and the URL that lists them.
+    omitted: Vec<(Badge, usize, String)>,
 }
 
-/// The heading of a box of cards.
+/// The box of a peer, a peer group or another datacenter.
 #[derive(Clone, Debug)]
-pub(super) struct Cluster {
-    pub(super) name: String,
-    pub(super) href: String,
-    pub(super) mark: Option<Badge>,
-    pub(super) detail: String,
-}
-
-impl Cluster {
-    /// Describes a peer or a datacenter, or the local cluster if `name` is empty.
-    pub(super) fn new(context: &RenderContext<'_>, name: &str) -> Self {
-        let peer = context.data.peer(name);
-        let (name, detail) = match name {
-            "" => (&**context.local_name(), "This cluster"),
-            _ => (name, if peer.is_some() { "peer" } else { "Remote cluster" }),
-        };
-        Self {
-            name: name.to_owned(),
-            href: peer.map(|peer| context.peer_url(&peer.name, Tab::Overview)).unwrap_or_default(),
-            mark: peer.map(Badge::peer),
-            detail: detail.to_owned(),
-        }
-    }
-}
-
-/// A service as a box.
-#[derive(Clone, Debug, Template)]
-#[template(path = "graph_card.html")]
-struct Card<'a> {
-    label: &'a PartyLabel,
+struct Cluster {
+    area: Rect,
     name: String,
+    href: String,
     mark: Option<Badge>,
     detail: String,
 }
 
-impl HtmlSafe for Card<'_> {}
+impl Cluster {
+    fn new(context: &RenderContext<'_>, name: &str, area: Rect) -> Self {
+        let members = context.data.peers.iter().filter(|it| it.group.as_deref() == Some(name));
+        let marks: Vec<Badge> = members.map(Badge::peer).collect();
+        let (href, mark, detail) = if let Some(peer) = context.data.peer(name) {
+            (context.peer_url(&peer.name, Tab::Overview), Some(Badge::peer(peer)), "peer".into())
+        } else if let Some((mark, detail)) = worst_of_peers(&marks) {
+            (context.href("peers"), Some(mark), detail.replace(" of ", "/"))
+        } else {
+            (String::new(), None, "Remote cluster".into())
+        };
+        Self { area, name: name.to_owned(), href, mark, detail }
+    }
+}
+
+/// Returns the worst of the statuses of some peers, and the number of peers that have it.
+fn worst_of_peers(marks: &[Badge]) -> Option<(Badge, String)> {
+    let worst = *marks.iter().min_by_key(|mark| rank(**mark))?;
+    let text = match (marks.iter().filter(|mark| mark.word == worst.word).count(), marks.len()) {
+        (_, 1) => "1 peer".to_owned(),
+        (count, all) if count == all => format!("{all} peers"),
+        (count, all) => format!("{count} of {all} peers"),
+    };
+    Some((worst, text))
+}
+
+/// A service, or the services of one name in a peer group.
+struct Node<'a> {
+    /// Name of the box; empty for the local cluster.
+    cluster: String,
+    /// The service in each cluster.
+    members: BTreeMap<&'a str, &'a PartyLabel>,
+}
+
+impl<'a> Node<'a> {
+    /// Adds a service to `nodes`, and returns the ID of its node.
+    fn add(
+        context: &RenderContext<'_>,
+        nodes: &mut BTreeMap<String, Self>,
+        label: &'a PartyLabel,
+    ) -> String {
+        let group = context.data.peer(&label.cluster).and_then(|peer| peer.group.as_deref());
+        let is_one_peer = !context.data.page.list.peer.is_empty();
+        let cluster = group.filter(|_| !is_one_peer).unwrap_or(&label.cluster);
+        let id = element_id("node", &[cluster, &label.key()]);
+        let empty = || Self { cluster: cluster.to_owned(), members: BTreeMap::new() };
+        nodes.entry(id.clone()).or_insert_with(empty).members.insert(&label.cluster, label);
+        id
+    }
+
+    fn worst(&self) -> Option<&'a PartyLabel> {
+        self.members.values().copied().min_by_key(|label| rank(label.overall))
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Card<'a> {
+    id: String,
+    area: Rect,
+    label: &'a PartyLabel,
+    name: String,
+    cluster: String,
+    href: String,
+    mark: Option<Badge>,
+    detail: String,
+    is_selected: bool,
+    is_dimmed: bool,
+    /// Number of the service's calls that are not drawn, and the worst state among them.
+    omitted: Option<(Badge, usize)>,
+}
 
 impl<'a> Card<'a> {
-    fn new(label: &'a PartyLabel) -> Self {
+    fn new(id: &str, node: &Node<'a>, area: Rect) -> Option<Self> {
+        let label = node.worst()?;
         let is_untracked = label.presence == Presence::Untracked && !label.is_stale;
+        let marks: Vec<Badge> = node.members.values().map(|it| it.overall).collect();
+        let (_, peers) = worst_of_peers(&marks)?;
         let detail = match label.kind.as_str() {
-            _ if is_untracked => "Health is not tracked",
+            _ if marks.len() > 1 => &peers,
+            _ if node.cluster != label.cluster => &label.cluster,
+            _ if is_untracked => "Health not tracked",
             _ if label.overall.word != label.mark.word => "",
             "" => label.count.trim_end_matches(" healthy"),
             "connect proxy" => "sidecar",
             _ => "gateway",
         };
-        Self {
+        Some(Self {
+            id: id.to_owned(),
+            area,
             label,
             name: shortened(&label.name, NAME_CHARS),
+            cluster: node.cluster.clone(),
+            href: label.href.clone(),
             mark: (!is_untracked).then_some(label.overall),
             detail: detail.to_owned(),
-        }
+            is_selected: false,
+            is_dimmed: false,
+            omitted: None,
+        })
     }
-}
-
-/// A card of the middle column.
-#[derive(Clone, Debug)]
-struct Hub<'a> {
-    id: String,
-    card: Card<'a>,
-    is_tall: bool,
-    /// Position of the card's center.
-    y: usize,
-}
-
-#[derive(Clone, Debug)]
-struct Side<'a> {
-    title: &'static str,
-    is_outbound: bool,
-    groups: Vec<Group<'a>>,
-    /// Number of calls in each state that are not drawn, worst first.
-    omitted: Vec<(Badge, usize)>,
-}
-
-#[derive(Clone, Debug)]
-struct Group<'a> {
-    id: String,
-    cluster: Cluster,
-    spokes: Vec<Spoke<'a>>,
-}
-
-/// A card of an outer column, with its edges.
-#[derive(Clone, Debug)]
-struct Spoke<'a> {
-    id: String,
-    card: Card<'a>,
-    edges: Vec<Edge<'a>>,
 }
 
 #[derive(Clone, Debug)]
 struct Edge<'a> {
+    from: String,
+    to: String,
+    route: Route,
+    /// The worst of the edge's calls.
     call: &'a CallRow,
-    /// The service in the middle column.
-    near: &'a PartyLabel,
-    /// Positions of the slot's center, and of the end at the middle card.
-    y: usize,
-    hub_y: usize,
-}
-
-impl Edge<'_> {
-    /// Returns the end at the middle card, relative to the top of the slot.
-    fn end(&self) -> isize {
-        (self.hub_y + SLOT / 2).cast_signed() - self.y.cast_signed()
-    }
-
-    /// Returns the path in a box that is 100 wide and has the slot's height.
-    fn path(&self, side: &Side<'_>) -> String {
-        let (slot, hub) = (SLOT / 2, self.end());
-        if side.is_outbound {
-            format!("M0 {hub}C22 {hub} 14 {slot} 36 {slot}H100")
-        } else {
-            format!("M0 {slot}H64C86 {slot} 78 {hub} 100 {hub}")
-        }
-    }
+    /// Such as `1 of 40 peers`; empty if the edge has one call.
+    peers: String,
+    is_dimmed: bool,
 }
 
 impl<'a> Graph<'a> {
-    /// Draws the calls into and out of the middle column, each sorted worst first. `focus` is in
-    /// that column even if it has no call.
+    /// Draws `calls`, which have the worst first. `tab` is the service whose tab shows the graph.
     pub(super) fn new(
         context: &RenderContext<'_>,
         label: String,
-        middle: Cluster,
-        focus: Option<&'a PartyLabel>,
-        [inbound, outbound]: [(&'static str, &[&'a CallRow]); 2],
+        calls: &'a [CallRow],
+        tab: Option<&'a PartyLabel>,
     ) -> Self {
-        let mut sides = [Side::new(context, inbound, false), Side::new(context, outbound, true)];
-        let hubs = arrange(&mut sides, focus);
-        Self { id: "graph", label, middle, hubs, sides, legend: LEGEND }
+        let list = &context.data.page.list;
+        let mut nodes = BTreeMap::new();
+        let mut add = |label| Node::add(context, &mut nodes, label);
+        let focus = tab.map_or_else(|| list.focus.to_string(), &mut add);
+        let ids: Vec<_> = calls.iter().map(|it| (add(&it.source), add(&it.destination))).collect();
+        let mut bundles = BTreeMap::<Ends<'_>, Vec<&CallRow>>::new();
+        let mut order = Vec::new();
+        let mut faults = Vec::new();
+        for (call, (from, to)) in calls.iter().zip(&ids) {
+            let ends = (from.as_str(), to.as_str());
+            if !bundles.contains_key(&ends) {
+                order.push(ends);
+                faults.extend(call.has_fault.then_some(ends));
+            }
+            bundles.entry(ends).or_default().push(call);
+        }
+        let selected = nodes.contains_key(&focus).then_some(&*focus);
+        let (scope, drawn) = scope::choose(&order, &faults, selected);
+        let visible = drawn.iter().flat_map(|ends| [ends.0, ends.1]).chain(selected);
+        let parent = |id| nodes.get(id).map(|it| &*it.cluster).filter(|name| !name.is_empty());
+        let visible = visible.map(|id| (id, parent(id))).collect();
+        let select = |id: &str| {
+            let list = ListOptions { focus: id.into(), ..list.clone() };
+            context.list_url(&MeshPage::Topology.path(), &list)
+        };
+        let mut graph = Self {
+            label,
+            is_tab: tab.is_some(),
+            selected: nodes.get(&focus).and_then(Node::worst),
+            is_selection_missing: selected.is_none() && !focus.is_empty(),
+            topology_url: select(if tab.is_some() { &focus } else { "" }),
+            ..Self::default()
+        };
+        if let Some(layout) = Layout::new(&visible, &drawn) {
+            graph.place(context, layout, &nodes, &mut bundles);
+        }
+        if let Some(selected) = selected {
+            graph.highlight(selected, &order);
+            if !list.text.is_empty() || !list.status.is_empty() {
+                let all = ListOptions { text: "".into(), status: "".into(), ..list.clone() };
+                graph.unfiltered_url = context.list_url(&MeshPage::Topology.path(), &all);
+            }
+        }
+        for card in graph.cards.iter_mut().filter(|_| tab.is_none()) {
+            card.href = select(if card.is_selected { "" } else { &card.id });
+        }
+        let omitted = tally(bundles.into_values().flatten());
+        let count = calls.len() - omitted.iter().map(|(_, count)| count).sum::<usize>();
+        let part = match scope {
+            Scope::All => String::new(),
+            Scope::Faults => ", the worst first".to_owned(),
+            Scope::Around(id) => {
+                let center = nodes.get(id).and_then(Node::worst);
+                center.map(|it| format!(", those nearest to {}", it.name)).unwrap_or_default()
+            }
+        };
+        graph.scope = format!("Showing {count} of {} calls{part}.", calls.len());
+        for (state, count) in omitted {
+            let status = state.word.to_ascii_lowercase().into();
+            let list = ListOptions { status, focus: "".into(), page: 0, ..list.clone() };
+            graph.omitted.push((state, count, list.query() + "#calls"));
+        }
+        graph
     }
 
-    /// Draws the calls within the local cluster. A call starts in the middle column if its source
-    /// is the destination of another call, and otherwise in the left column.
-    pub(super) fn local(context: &RenderContext<'_>, label: String, calls: &[&'a CallRow]) -> Self {
-        let called: BTreeSet<_> =
-            calls.iter().take(2 * MAX_EDGES).map(|call| call.destination.key()).collect();
-        let (onward, first): (Vec<&CallRow>, Vec<&CallRow>) =
-            calls.iter().partition(|call| called.contains(&call.source.key()));
-        let sides = [("Calls", &*first), ("Onward calls", &*onward)];
-        Self {
-            id: "local-graph",
-            ..Self::new(context, label, Cluster::new(context, ""), None, sides)
+    /// Adds the elements of `layout`, and removes their calls from `bundles`.
+    fn place<'n>(
+        &mut self,
+        context: &RenderContext<'_>,
+        layout: Layout<'n>,
+        nodes: &BTreeMap<String, Node<'a>>,
+        bundles: &mut BTreeMap<Ends<'n>, Vec<&'a CallRow>>,
+    ) {
+        self.bounds = layout.bounds;
+        self.boxes.extend(layout.boxes.iter().map(|(name, it)| Cluster::new(context, name, *it)));
+        for (ends, route) in layout.routes {
+            let calls = bundles.remove(&ends).unwrap_or_default();
+            let states: Vec<Badge> = calls.iter().map(|call| call.state).collect();
+            let peers = worst_of_peers(&states).filter(|_| calls.len() > 1);
+            self.edges.extend(calls.first().map(|call| Edge {
+                from: ends.0.to_owned(),
+                to: ends.1.to_owned(),
+                route,
+                call,
+                peers: peers.map(|(_, text)| text).unwrap_or_default(),
+                is_dimmed: false,
+            }));
+        }
+        for (id, area) in layout.cards {
+            let own = bundles.iter().filter(|(ends, _)| ends.0 == id || ends.1 == id);
+            let states = own.flat_map(|(_, calls)| calls).map(|call| call.state);
+            let omitted = states.clone().min_by_key(|it| rank(*it)).map(|it| (it, states.count()));
+            let card = nodes.get(id).and_then(|node| Card::new(id, node, area));
+            self.cards.extend(card.map(|card| Card { omitted, ..card }));
+        }
+        // The Tab key follows the direction of the calls.
+        self.cards.sort_by_key(|card| (card.area.x, card.area.y));
+    }
+
+    fn fault_count(&self) -> usize {
+        self.edges.iter().filter(|edge| edge.call.has_fault).count()
+    }
+
+    /// Dims everything that is not on a path through the selected card.
+    fn highlight(&mut self, selected: &str, edges: &[Ends<'_>]) {
+        let paths = scope::paths(edges, selected);
+        let reached: BTreeSet<&str> = paths.keys().flat_map(|ends| [ends.0, ends.1]).collect();
+        for edge in &mut self.edges {
+            edge.is_dimmed = !paths.contains_key(&(&*edge.from, &*edge.to));
+        }
+        for card in &mut self.cards {
+            card.is_selected = card.id == selected;
+            card.is_dimmed = !card.is_selected && !reached.contains(&*card.id);
         }
     }
 }
@@ -209,148 +315,6 @@ pub(super) fn tally<'r>(calls: impl IntoIterator<Item = &'r CallRow>) -> Vec<(Ba
         counts.entry(rank(call.state)).or_insert((call.state, 0)).1 += 1;
     }
     counts.into_values().collect()
-}
-
-impl<'a> Side<'a> {
-    fn new(
-        context: &RenderContext<'_>,
-        (title, calls): (&'static str, &[&'a CallRow]),
-        is_outbound: bool,
-    ) -> Self {
-        let (drawn, omitted) = calls.split_at(calls.len().min(MAX_EDGES));
-        let side = if is_outbound { "out" } else { "in" };
-        let mut clusters: BTreeMap<&str, BTreeMap<String, Spoke<'a>>> = BTreeMap::new();
-        for &call in drawn {
-            let (near, far) = if is_outbound {
-                (&call.source, &call.destination)
-            } else {
-                (&call.destination, &call.source)
-            };
-            let id = element_id(side, &[&far.cluster, &far.key()]);
-            let spoke = || Spoke { id, card: Card::new(far), edges: Vec::new() };
-            let spoke =
-                clusters.entry(&far.cluster).or_default().entry(far.key()).or_insert_with(spoke);
-            spoke.edges.push(Edge { call, near, y: 0, hub_y: 0 });
-        }
-        let groups = clusters.into_iter().map(|(name, spokes)| Group {
-            id: element_id(side, &[name]),
-            cluster: Cluster::new(context, name),
-            spokes: spokes.into_values().collect(),
-        });
-        Self {
-            title,
-            is_outbound,
-            groups: groups.collect(),
-            omitted: tally(omitted.iter().copied()),
-        }
-    }
-
-    fn height(&self) -> usize {
-        let spokes = self.groups.iter().flat_map(|group| &group.spokes);
-        let cards: usize = spokes.map(|spoke| spoke.edges.len() * SLOT + CARD_MARGIN).sum();
-        let boxes = self.groups.len() * (GROUP_HEADER + GROUP_FOOTER + GROUP_GAP);
-        (cards + boxes).saturating_sub(GROUP_GAP)
-    }
-
-    /// Returns the edges from top to bottom.
-    fn edges(&mut self) -> impl Iterator<Item = &mut Edge<'a>> {
-        let spokes = self.groups.iter_mut().flat_map(|group| &mut group.spokes);
-        spokes.flat_map(|spoke| &mut spoke.edges)
-    }
-
-    /// Orders the cards of each box by the middle cards that their edges lead to.
-    fn follow(&mut self, hubs: &[Hub<'_>], height: usize) {
-        for edge in self.edges() {
-            let hub = hubs.iter().find(|hub| edge.near.is(hub.card.label));
-            edge.hub_y = hub.map_or(0, |hub| hub.y);
-        }
-        for group in &mut self.groups {
-            group.spokes.iter_mut().for_each(|spoke| spoke.edges.sort_by_key(|edge| edge.hub_y));
-            group.spokes.sort_by_key(|spoke| mean(spoke.edges.iter().map(|edge| edge.hub_y)));
-        }
-        self.place(height);
-    }
-
-    /// Positions the slots of a column that is centered in `height`.
-    fn place(&mut self, height: usize) {
-        let mut y = (height - self.height()) / 2;
-        for group in &mut self.groups {
-            y += GROUP_HEADER;
-            for spoke in &mut group.spokes {
-                for edge in &mut spoke.edges {
-                    edge.y = y + (CARD_MARGIN + SLOT) / 2;
-                    y += SLOT;
-                }
-                y += CARD_MARGIN;
-            }
-            y += GROUP_FOOTER + GROUP_GAP;
-        }
-    }
-}
-
-fn mean(values: impl IntoIterator<Item = usize>) -> usize {
-    let (sum, count) = values.into_iter().fold((0, 0), |(sum, count), it| (sum + it, count + 1));
-    sum.checked_div(count).unwrap_or(0)
-}
-
-/// Builds the middle column and positions everything. To avoid crossings, each card repeatedly
-/// moves to the mean position of its neighbors. The order does not depend on health, so cards stay
-/// in place while the same calls are drawn.
-fn arrange<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> Vec<Hub<'a>> {
-    let outer_height = sides.iter().map(Side::height).max().unwrap_or(0);
-    sides.iter_mut().for_each(|side| side.place(outer_height));
-    let mut hubs = Vec::new();
-    for _ in 0..SWEEPS {
-        hubs = order_hubs(sides, focus);
-        let height = place_hubs(&mut hubs, outer_height);
-        sides.iter_mut().for_each(|side| side.follow(&hubs, height));
-    }
-    // The edges of one card end side by side, in the order of their slots.
-    for side in sides {
-        for hub in &hubs {
-            let ends: Vec<_> = side.edges().filter(|edge| edge.near.is(hub.card.label)).collect();
-            let top = hub.y - ends.len().saturating_sub(1) * PITCH / 2;
-            ends.into_iter().enumerate().for_each(|(at, edge)| edge.hub_y = top + at * PITCH);
-        }
-    }
-    hubs
-}
-
-/// Returns the middle cards in the order of their edges' slots.
-fn order_hubs<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> Vec<Hub<'a>> {
-    let mut neighbors: BTreeMap<String, (&PartyLabel, [Vec<usize>; 2])> = BTreeMap::new();
-    neighbors.extend(focus.map(|focus| (focus.key(), (focus, Default::default()))));
-    for side in sides {
-        let is_outbound = side.is_outbound;
-        for edge in side.edges() {
-            let entry = neighbors.entry(edge.near.key());
-            let (_, [inbound, outbound]) = entry.or_insert_with(|| (edge.near, Default::default()));
-            if is_outbound { outbound } else { inbound }.push(edge.y);
-        }
-    }
-    let hubs = neighbors.into_iter().map(|(key, (label, ends))| Hub {
-        id: element_id("hub", &[&key]),
-        card: Card::new(label),
-        is_tall: ends.iter().any(|ends| ends.len() > FEW_EDGES),
-        y: mean(ends.concat()),
-    });
-    let mut hubs: Vec<Hub<'a>> = hubs.collect();
-    hubs.sort_by_key(|hub| hub.y);
-    hubs
-}
-
-/// Positions the middle cards, and returns the graph's height. The box of a single card is
-/// centered; several cards share the whole height.
-fn place_hubs(hubs: &mut [Hub<'_>], outer_height: usize) -> usize {
-    let size = |hub: &Hub<'_>| CARD_MARGIN + if hub.is_tall { TALL_CARD } else { SLOT };
-    let needed = GROUP_HEADER + hubs.iter().map(size).sum::<usize>() + GROUP_FOOTER;
-    let (height, count) = (outer_height.max(needed), hubs.len());
-    let mut y = GROUP_HEADER;
-    for (position, hub) in hubs.iter_mut().enumerate() {
-        hub.y = y + size(hub) / 2 + (height - needed) * (2 * position + 1) / (2 * count);
-        y += size(hub);
-    }
-    height
 }
 
 /// Replaces the middle of a long text with an ellipsis, because similar names tend to differ at

@@ -69,10 +69,6 @@ impl PartyLabel {
     pub(super) fn key(&self) -> String {
         ServiceName::of(&self.name).key().into_owned()
     }
-
-    pub(super) fn is(&self, other: &Self) -> bool {
-        self.cluster == other.cluster && self.key() == other.key()
-    }
 }
 
 pub(super) fn overall_badge(presence: Presence, fault: Option<&ProxyFault>) -> Badge {

@@ -1,5 +1,5 @@
-//! The Topology page: a graph of the cluster's own calls, one of the calls that cross a peering,
-//! and a summary of each peer. The filters narrow the graphs and the table.
+//! The Topology page: a graph of the calls within the cluster and across its peerings, and a
+//! summary of each peer. The filters narrow the graph and the table.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use askama::{Template, filters::Safe};
 use troubleshoot::topology::Presence;
 
 use super::{
-    badges::{DEGRADED, rank},
+    badges::{WARNING, rank},
     call::{CallRow, CallTable, RatesNote, filter},
-    graph::{Cluster, Graph, tally},
+    graph::{Graph, tally},
     party::overall_badge,
 };
 use crate::{
@@ -32,8 +32,7 @@ pub(super) struct View<'a> {
     bar: FilterBar,
     has_calls: bool,
     has_matches: bool,
-    /// Each graph that has a call, with its title.
-    graphs: Vec<(String, Safe<String>)>,
+    graph: Safe<String>,
     tiles: Vec<Tile<'a>>,
     rates: RatesNote,
     unrouted: TrafficSection,
@@ -62,28 +61,18 @@ impl<'a> View<'a> {
         let tiles = tiles(context, data, &rows);
         let bar = filter(context, PATH, &mut rows).with_clusters(context, PATH);
         let name = context.local_name();
-        let (local, remote): (Vec<&CallRow>, Vec<&CallRow>) =
-            rows.iter().partition(|row| row.peer().is_empty());
-        let mut graphs = Vec::new();
-        if !local.is_empty() {
-            let graph = Graph::local(context, format!("Calls within {name}"), &local);
-            graphs.push((format!("Within {name}"), Safe(graph.to_string())));
-        }
-        if !remote.is_empty() {
-            let (outbound, inbound): (Vec<&CallRow>, Vec<&CallRow>) =
-                remote.iter().partition(|row| row.source.cluster.is_empty());
-            let subject = format!("Calls between {name} and its peers");
-            let sides = [("Calls from peers", &*inbound), ("Calls to peers", &*outbound)];
-            let graph = Graph::new(context, subject, local_cluster(context, data), None, sides);
-            graphs.push(("Across peerings".to_owned(), Safe(graph.to_string())));
-        }
+        let graph = (!rows.is_empty()).then(|| {
+            let mut graph = Graph::new(context, format!("Calls of {name}"), &rows, None);
+            graph.gateways = mesh_gateways(data);
+            graph.to_string()
+        });
         Self {
             context,
             icons: ICONS,
             bar,
             has_calls: !data.calls.is_empty() || !data.local_calls.is_empty(),
             has_matches: !rows.is_empty(),
-            graphs,
+            graph: Safe(graph.unwrap_or_default()),
             tiles,
             rates: RatesNote::new(context),
             unrouted: TrafficSection::new(context, "Calls without a route"),
@@ -95,16 +84,12 @@ impl<'a> View<'a> {
     }
 }
 
-/// Describes the local cluster by its mesh gateways, if it has any.
-fn local_cluster(context: &RenderContext<'_>, data: &PeerTopology) -> Cluster {
-    let cluster = Cluster::new(context, "");
+/// Returns the health and the number of the local mesh gateways, if there are any.
+fn mesh_gateways(data: &PeerTopology) -> Option<(Badge, String)> {
     let presence = data.mesh_gateways.presence;
-    let Presence::Known { healthy, instances, .. } = presence else { return cluster };
-    Cluster {
-        mark: Some(overall_badge(presence, data.mesh_gateways.proxy_fault.as_ref())),
-        detail: format!("{healthy} of {instances} gateways"),
-        ..cluster
-    }
+    let Presence::Known { healthy, instances, .. } = presence else { return None };
+    let mark = overall_badge(presence, data.mesh_gateways.proxy_fault.as_ref());
+    Some((mark, format!("{healthy} of {instances}")))
 }
 
 /// Summarizes the peers, those with problems first.
@@ -134,7 +119,7 @@ fn tiles<'a>(context: &RenderContext<'a>, data: &PeerTopology, rows: &[CallRow])
     }
     tiles.sort_by_key(|tile| {
         let states = tile.calls.iter().map(|(state, _)| *state).chain([tile.mark]);
-        let problem = states.map(rank).filter(|worst| *worst <= rank(DEGRADED)).min();
+        let problem = states.map(rank).filter(|worst| *worst <= rank(WARNING)).min();
         (problem.unwrap_or(u8::MAX), tile.calls.is_empty())
     });
     tiles.truncate(MAX_TILES);

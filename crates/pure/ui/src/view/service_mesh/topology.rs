@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 
 use super::{
     call::{CallRow, CallTable, RatesNote, filter, rate_selector},
-    graph::{Cluster, Graph, MAX_EDGES},
+    graph::{Graph, MAX_EDGES},
     party::PartyLabel,
 };
 use crate::{
@@ -44,21 +44,13 @@ impl<'a> View<'a> {
         let (service, label) = (&data.party.service, PartyLabel::new(context, &data.party));
         let mut rows = CallRow::sorted(context, data.downstreams.iter().chain(&data.upstreams));
         let list = &context.data.page.list;
-        let is_crowded = data.downstreams.len().max(data.upstreams.len()) > MAX_EDGES;
+        let is_crowded = data.downstreams.len() + data.upstreams.len() > MAX_EDGES;
         let needs_bar = is_crowded || !list.text.is_empty() || !list.status.is_empty();
         let path = MeshPage::ServiceTopology { name: service.name.clone().into() }.path();
         // The bar's links lead to local pages.
         let bar = (needs_bar && service.peer.is_local()).then(|| filter(context, &path, &mut rows));
-        let (inbound, outbound): (Vec<&CallRow>, Vec<&CallRow>) =
-            rows.iter().partition(|row| row.destination.is(&label));
         let subject = format!("Downstreams and upstreams of {}", service.name);
-        let graph = Graph::new(
-            context,
-            subject.clone(),
-            Cluster::new(context, &label.cluster),
-            Some(&label),
-            [("Downstreams", &inbound), ("Upstreams", &outbound)],
-        );
+        let graph = Graph::new(context, subject.clone(), &rows, Some(&label));
         let graph = Safe(graph.to_string());
         let has_application = service.peer.is_local() && data.party.kind.is_typical();
         Self {

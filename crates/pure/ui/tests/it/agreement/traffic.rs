@@ -71,11 +71,12 @@ fn both_let_the_calls_overrule_the_peers_prediction() {
 }
 
 #[test]
-fn denied_calls_of_a_peer_are_a_warning_in_the_topology() {
+fn deliberate_denial_of_a_peer_is_ok_and_labeled() {
     let mut sample = cluster(|it| it.write_config_entry(&intention("deny")));
     let failures = [(model::mesh::traffic::Reason::Denied, 100)];
     sample.flows.insert("first".to_owned(), vec![flow(Inbound, ["ams1/app", "db"], &failures)]);
-    assert_eq!(topology(&sample, INBOUND, false), Warning);
+    assert_eq!(topology(&sample, INBOUND, false), Status::Ok);
+    assert!(sample.html("fra1/topology").contains("</svg>Denied</span>"));
 }
 
 #[test]
