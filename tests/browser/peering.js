@@ -109,6 +109,12 @@ test("a peer's page changes its terms, overwrites no other change, and suspends 
   await press("Suspend peering");
   await expect(page.locator("#condition").getByText("is suspended")).isVisible();
   assert.deepEqual(await findViolations(page), []);
+  await page.goto(first.page("services"));
+  await expect(page.getByRole("region", { name: "Needs attention" }).getByText("is suspended").first()).isVisible();
+  assert.deepEqual(await findViolations(page), []);
+  await page.getByRole("link", { name: "All findings and their fixes" }).click();
+  await page.getByRole("link", { name: "Resume…" }).first().click();
+  await expect(page.locator("#terms-summary").getByText(/^2099-06-30 00:00 UTC, in \d+ days$/)).isVisible();
   await press("Resume peering");
   await expect(page.locator("#condition")).isHidden();
   assert.deepEqual({ ...(await first.request("GET", path)), ModifyIndex: 0 }, { ...saved, ModifyIndex: 0 });

@@ -82,7 +82,7 @@ test("the overview shows the servers only to a token that may read them", async 
   await expect(page.getByLabel("Token", { exact: true })).isVisible();
   await logIn(page, aclCluster);
   await page.getByRole("link", { name: "Overview" }).click();
-  await expect(row(page, "server-03").getByText("Healthy")).isVisible();
+  await expect(row(page, "server-03").getByText("OK", { exact: true })).isVisible();
   assertNoPageErrors();
 });
 

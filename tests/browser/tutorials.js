@@ -1,5 +1,6 @@
 //! Follows Consul's peering tutorials on two empty clusters, without the other suites of `test.js`.
 
+import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
 import { assertNoPageErrors, close, open } from "./browser.js";
@@ -32,7 +33,15 @@ test("a peering is established, listed, read, used for an export and deleted", a
   await expect(acceptor.getByRole("rowheader", { name: SERVICE })).isVisible();
   await expect(dialer.getByRole("rowheader", { name: SERVICE })).isVisible();
 
+  const observer = await open();
+  /** @type {string[]} */
+  const notFound = [];
+  for (const page of [dialer, observer]) page.on("response", (response) => response.status() === 404 && notFound.push(response.url()));
+  await observer.goto(dialer.url());
+  await expect(observer.locator(".checked")).isVisible();
   await deletePeering(dialer, second, first.name);
+  await expect(observer.locator("#absent")).isVisible();
+  assert.deepEqual(notFound, []);
   await second.waitFor(`/v1/health/service/${SERVICE}?peer=${first.name}`, (instances) => instances.length === 0);
   await acceptor.goto(first.page("peers"));
   await expect(row(acceptor, second.name).getByText("Terminated")).isVisible();

@@ -9,7 +9,7 @@ use askama::filters::Safe;
 use model::{PeeringState, Str, Tenancy, Timestamp};
 
 use acl_notice::AclNotice;
-pub(crate) use age::{Age, TimeOfDay};
+pub(crate) use age::{Age, RelativeTime, TimeOfDay};
 pub(crate) use badge::{Badge, Tone};
 use switcher::Switcher;
 

@@ -90,6 +90,7 @@ impl ReportKind {
         let (_, name) = url::query_pairs(query).find(|(name, _)| name == "report")?;
         let offered: &[Self] = match topic {
             PageKind::Overview => &[Self::Servers, Self::Doctor, Self::Peerings, Self::Hosts],
+            PageKind::Services => &[Self::Doctor],
             PageKind::Nodes => &[Self::Servers],
             PageKind::Peers | PageKind::Peer { .. } => &[Self::Peerings],
             PageKind::Call(draft) if draft.is_complete() => &[Self::Call],

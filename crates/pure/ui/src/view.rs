@@ -38,6 +38,8 @@ mod peer;
 mod peer_dialogs;
 mod peer_terms;
 mod peers;
+mod prose;
+mod remedy;
 mod retry;
 mod rule;
 mod search;

@@ -174,7 +174,8 @@ fn of_hop(call: &Call, hop: &Finding) -> Reason {
     let mut text = paragraph(&summary, &hop.details());
     // A name at the start of the sentence keeps its spelling.
     let first = summary.split(' ').next().unwrap_or_default();
-    if first.contains('/') || call.destination.service.name.matches(first) {
+    let ends = [&call.source.service, &call.destination.service];
+    if first.contains('/') || ends.iter().any(|end| end.name.matches(first)) {
         text.replace_range(..first.len(), first);
     }
     reason(state, hop.code.clone(), text)

@@ -31,11 +31,25 @@ function age(at, now, ago) {
   return ago ? `${text} ago` : text;
 }
 
+/** Formats a time as `RelativeTime` does. @param {number} offset Milliseconds from now. @param {string} kind */
+function relativeTime(offset, kind) {
+  const seconds = Math.floor(Math.abs(offset) / 1000);
+  const text =
+    seconds < 60 ? `${seconds} s`
+    : seconds < 7200 ? `${Math.floor(seconds / 60)} min`
+    : seconds < 172800 ? `${Math.floor(seconds / 3600)} h`
+    : `${Math.round(seconds / 86400)} days`;
+  if (offset <= 0) return `${text} ago`;
+  return kind === "in" ? `in ${text}` : `${text} from now`;
+}
+
 /** Refreshes every relative time on the page. */
 export function refreshAges() {
   const time = now();
   for (const element of all("time[data-age]")) {
-    setText(element, age(Date.parse(element.getAttribute("datetime") ?? ""), time, element.dataset.age === "ago"));
+    const at = Date.parse(element.getAttribute("datetime") ?? "");
+    const kind = element.dataset.age;
+    setText(element, kind === "in" || kind === "from-now" ? relativeTime(at - time, kind) : age(at, time, kind === "ago"));
   }
 }
 

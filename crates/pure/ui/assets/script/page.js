@@ -124,7 +124,7 @@ let fetchedPath = location.pathname + location.search;
 /** Fetches the current URL. Returns null if the user navigated away in the meantime. */
 async function fetchPage() {
   const requestedUrl = location.href;
-  const response = await authFetch(requestedUrl);
+  const response = await authFetch(requestedUrl, { headers: { "X-Consul-Refresh": "true" } });
   const page = parseHtml(await response.text());
   if (location.href !== requestedUrl) return null;
   if (!find(".shell", page)) throw new Error(`${response.status}`);
@@ -200,6 +200,7 @@ export async function navigate(next, { replaceHistory = false } = {}) {
   else history.pushState(null, "", next);
   await loadPage();
   scrollTo(0, 0);
+  if (location.hash) document.getElementById(location.hash.slice(1))?.scrollIntoView();
   // Move the focus to where a screen reader would start after a full page load.
   const first = find("dialog[open], [autofocus]") ? null : find("h1");
   if (first) {

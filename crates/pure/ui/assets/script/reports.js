@@ -47,10 +47,11 @@ export async function runReport(panel, path = "") {
   const overdue = setTimeout(withdraw, REPORT_OVERDUE_AFTER, "The checks have not finished yet.");
   try {
     /** @type {Record<string, string>} */
-    const headers = path ? { "X-Consul-Test-Path": path } : {};
+    const headers = { "X-Consul-Refresh": "true" };
+    if (path) headers["X-Consul-Test-Path"] = path;
     const response = await authFetch(`${panel.dataset.report}&panel`, { headers, signal: AbortSignal.timeout(REPORT_TIMEOUT) });
     const fresh = parseHtml(await response.text()).getElementById(result.id);
-    if (!fresh || !find(".checked", fresh)) throw new Error(`the server returned ${response.status}`);
+    if (!fresh || !find(".checked", fresh)) throw new Error(response.ok ? "their subject was not found" : `the server returned ${response.status}`);
     if (!panel.isConnected || reportRuns.get(panel) !== run) return;
     showError(panel, "");
     replace(fresh);

@@ -22,6 +22,47 @@ pub(crate) struct Age {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeOfDay(pub(crate) Timestamp);
 
+/// A past or future time within a sentence, such as `3 min ago` or `in 9 days`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RelativeTime {
+    pub(crate) at: Timestamp,
+    pub(crate) now: Option<Timestamp>,
+    /// Selects `9 days from now`, which can follow a word such as "until".
+    pub(crate) follows_preposition: bool,
+    /// Puts the date and the time of day in front.
+    pub(crate) has_date: bool,
+}
+
+impl fmt::Display for RelativeTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let full = self.at.to_string();
+        let [date, time, minute] = [0..10, 11..19, 11..16].map(|it| full.get(it).unwrap_or(""));
+        let kind = if self.follows_preposition { "from-now" } else { "in" };
+        if self.has_date {
+            write!(f, "{date} {minute} UTC, ")?;
+        }
+        write!(
+            f,
+            r#"<time datetime="{date}T{time}Z" title="{date} {time} UTC" data-age="{kind}">"#
+        )?;
+        let Some(now) = self.now else { return write!(f, "{date} {minute} UTC</time>") };
+        let seconds = self.at.0.abs_diff(now.0) / 1_000_000_000;
+        let length = match seconds {
+            0..60 => format!("{seconds} s"),
+            60..7_200 => format!("{} min", seconds / 60),
+            7_200..172_800 => format!("{} h", seconds / 3_600),
+            _ => format!("{} days", (seconds + 43_200) / 86_400),
+        };
+        if self.at <= now {
+            write!(f, "{length} ago</time>")
+        } else if self.follows_preposition {
+            write!(f, "{length} from now</time>")
+        } else {
+            write!(f, "in {length}</time>")
+        }
+    }
+}
+
 impl fmt::Display for Age {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let full = self.at.to_string();
@@ -73,6 +114,7 @@ fn format_date(timestamp: Timestamp, now: Timestamp) -> String {
 
 /// Ages and clock times render only digits and fixed text, so they need no escaping.
 impl HtmlSafe for Age {}
+impl HtmlSafe for RelativeTime {}
 impl HtmlSafe for TimeOfDay {}
 
 impl FastWritable for Age {

@@ -36,6 +36,46 @@ pub struct PagePermissions {
     /// For each action that the caller may not perform, the permission that is missing, such as
     /// `peering:write`.
     pub missing_permission: BTreeMap<UiAction, Str>,
+    /// Release 0.5.0 sends none, so its pages offer only commands.
+    #[serde(default)]
+    pub(crate) remedies: PermittedRemedies,
+}
+
+/// The remedies of findings that the caller may apply in the page's tenancy.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PermittedRemedies {
+    pub(crate) manage_peerings: bool,
+    pub(crate) export: bool,
+    write_all_intentions: bool,
+    /// The page's service, if the caller may write its intentions.
+    write_intentions_of: Option<Str>,
+}
+
+impl PermittedRemedies {
+    fn read(reader: &Reader<'_>, page: &Page) -> Self {
+        let has = |required: Required| reader.missing_permission(&required).is_none();
+        let may_write = |names| {
+            has(permission(Resource::Intention, Access::Write, names, &page.location.tenancy))
+        };
+        let service = match &page.topic {
+            PageKind::Service { name } => Some(name),
+            PageKind::Call(draft) => Some(&draft.destination),
+            _ => None,
+        };
+        Self {
+            manage_peerings: has(UiAction::ManagePeerings.required_permissions(page)),
+            export: has(UiAction::ExportServices.required_permissions(page)),
+            write_all_intentions: may_write(Names::Every),
+            write_intentions_of: service
+                .filter(|it| may_write(Names::One(Str::clone(it))))
+                .cloned(),
+        }
+    }
+
+    pub(crate) fn allow_calls_to(&self, service: &str) -> bool {
+        self.write_all_intentions || self.write_intentions_of.as_deref() == Some(service)
+    }
 }
 
 impl PagePermissions {
@@ -78,6 +118,7 @@ impl PagePermissions {
                 reader.missing_permission(&read_permission(*resource, Names::Every)).is_some()
             }),
             missing_permission: missing_permission.collect(),
+            remedies: PermittedRemedies::read(reader, page),
         }
     }
 

@@ -20,9 +20,13 @@ use troubleshoot::{
     observed::may_read,
     pairs::{PairTraffic, TrafficQuery},
     report::{Finding, Status},
+    topology::{self, Call, Links, Origin, ServiceRef},
 };
 
-use crate::page::{Dialog, MeshPage, Page, PageKind};
+use crate::{
+    location::PageLocation,
+    page::{Dialog, MeshPage, Page, PageKind},
+};
 
 /// Maximum number of pairs on a service's page, and on any other page.
 const MAX_PAIRS_OF_SERVICE: usize = 20;
@@ -41,6 +45,9 @@ pub struct PageTraffic {
     pub services: Vec<(FlowEnd, ServiceCalls)>,
     /// Number of the partition's proxies that report none, or only some, of their calls.
     pub proxies_not_reporting: usize,
+    /// The topology's facts about those of `pairs` that are OK. They show a fault that began after
+    /// the latest call, or that keeps calls from being counted.
+    pub calls: Vec<Call>,
 }
 
 /// The figures of one or more pairs.
@@ -152,6 +159,7 @@ impl PageTraffic {
             let found = known.into_iter().find(|history| pair.has_history(history));
             pair.history = found.map(|history| history.samples).unwrap_or_default();
         }
+        traffic.calls = topology_calls(reader, leader, page, &pairs);
         Some(Self { pairs, ..traffic })
     }
 }
@@ -177,9 +185,42 @@ impl PairRow {
         self.source.iter().chain(&self.destination)
     }
 
+    pub(crate) fn is_between(&self, source: &ServiceRef, destination: &ServiceRef) -> bool {
+        let is_same = |end: Option<&FlowEnd>, to: &ServiceRef| {
+            let other = FlowEnd::new(&to.peer, &to.partition, &to.namespace, &to.name);
+            !to.is_query && to.datacenter.is_empty() && end.is_some_and(|it| it.matches(&other))
+        };
+        is_same(self.source.as_ref(), source) && is_same(self.destination.as_ref(), destination)
+    }
+
     fn has_history(&self, history: &PairHistory) -> bool {
         self.source.as_ref() == Some(&history.source) && self.destination == history.destination
     }
+}
+
+/// Reads the topology's call for each pair whose latest calls succeeded.
+fn topology_calls(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    page: &Page,
+    pairs: &[PairRow],
+) -> Vec<Call> {
+    let is_ok = |it: &&PairRow| matches!(it.recent, Some((Status::Ok, _))) && !it.is_harmless;
+    if !pairs.iter().any(|it| is_ok(&it)) {
+        return Vec::new();
+    }
+    let PageLocation { tenancy, datacenter, .. } = &page.location;
+    let Links { all, mut meshed, .. } = Links::read(reader, tenancy, datacenter, None);
+    meshed.retain(|it| {
+        pairs.iter().flat_map(PairRow::ends).any(|end| end.service.name.matches(&it.name))
+    });
+    let mut calls = topology::Calls::new(reader, leader, &tenancy.partition, datacenter);
+    let mut links = calls.with_observed(reader, tenancy, all, &meshed);
+    links.retain(|link| {
+        !matches!(link.origin, Origin::Failover(_))
+            && pairs.iter().filter(is_ok).any(|it| it.is_between(&link.source, &link.destination))
+    });
+    links.into_iter().map(|link| calls.resolve(reader, link)).collect()
 }
 
 /// Returns the histories of a service's pairs that the caller may read. A history sums the proxies

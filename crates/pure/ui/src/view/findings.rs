@@ -1,15 +1,23 @@
 //! Lists of diagnostic findings, each with its cause, the cluster that must act, and commands.
 
+use std::collections::BTreeSet;
+
 use askama::{Template, filters::HtmlSafe};
-use model::peering::{Diagnosis, Step};
+use model::peering::{Diagnosis, PeriodStatus, Step};
 use troubleshoot::{
     cluster::{ClusterReport, ServerSummary, gaps},
+    commands::PeeringVerb,
     peerings,
     report::{Code, Finding, Group, Status},
 };
 
+use super::{
+    prose::{Prose, sentence},
+    remedy::RemedyButton,
+};
 use crate::{
-    context::{Badge, RenderContext, Tone},
+    context::{Badge, RelativeTime, RenderContext, Tone},
+    data::Body,
     page::{PageKind, Tab},
 };
 
@@ -17,6 +25,8 @@ use crate::{
 const MAX_LISTED_FINDINGS: usize = 50;
 /// Maximum number of diagnosed peerings, which are shown above the list of peers.
 const MAX_LISTED_PEERINGS: usize = 5;
+/// Maximum number of findings above the list of services.
+const MAX_BRIEF_FINDINGS: usize = 3;
 
 /// A conclusion, followed by the findings that lead to it.
 #[derive(Clone, Debug, Template)]
@@ -33,6 +43,8 @@ pub(super) struct FindingList {
     footnote: String,
     /// Set if the rows are consecutive hops, which are drawn connected.
     is_path: bool,
+    /// URL of the whole list, if this one has only summaries.
+    full_url: Option<String>,
 }
 
 #[derive(Clone, Debug, Template)]
@@ -42,7 +54,7 @@ pub(super) struct FindingRow {
     /// Name of the peer that the finding is about, if the page is not that peer's.
     subject: String,
     subject_url: String,
-    pub(super) summary: String,
+    pub(super) summary: Prose,
     pub(super) explanation: Explanation,
 }
 
@@ -52,37 +64,29 @@ impl HtmlSafe for FindingRow {}
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "explanation.html")]
 pub(super) struct Explanation {
-    /// Lines, each with its label or none.
-    details: Vec<(&'static str, String)>,
-    remedies: Vec<Remedy>,
+    effect: Option<Prose>,
+    since: Option<RelativeTime>,
+    evidence: Vec<Prose>,
+    advice: Option<Prose>,
+    steps: Vec<RemedyStep>,
 }
 
 impl HtmlSafe for Explanation {}
 
-#[derive(Clone, Debug)]
-struct Remedy {
-    /// Text above the command, such as the cluster in which to run it.
-    instruction: String,
-    command: String,
-}
-
-/// The text of a finding, with its spans in backticks as code.
-#[derive(Clone, Debug, Template)]
-#[template(
-    source = "{% for part in parts %}{% if loop.index % 2 == 0 %}<code>{{ part }}</code>{% else %}{{ part }}{% endif %}{% endfor %}",
-    ext = "html"
-)]
-pub(super) struct Prose<'t> {
-    parts: Vec<&'t str>,
-}
-
-impl HtmlSafe for Prose<'_> {}
-
-impl<'t> Prose<'t> {
-    pub(super) fn new(text: &'t str) -> Self {
-        let is_balanced = text.matches('`').count().is_multiple_of(2);
-        Self { parts: if is_balanced { text.split('`').collect() } else { vec![text] } }
+impl Explanation {
+    const fn has_fix(&self) -> bool {
+        self.advice.is_some() || !self.steps.is_empty()
     }
+}
+
+#[derive(Clone, Debug, Default)]
+struct RemedyStep {
+    purpose: Option<Prose>,
+    /// With a button, the command is shown only on request.
+    button: Option<RemedyButton>,
+    /// The place and the token with which to run the command.
+    instruction: Option<Prose>,
+    command: String,
 }
 
 pub(super) const fn status_badge(status: Status) -> Badge {
@@ -120,6 +124,16 @@ impl FindingList {
         let rows = open.into_iter().map(|finding| FindingRow::new(context, finding)).collect();
         let footnote = last_backup(&report.servers);
         Self { unchecked: gaps::line(findings), footnote, ..Self::new(status, headline, rows) }
+    }
+
+    /// Keeps the verdict and the summaries of the worst findings, and links to the rest.
+    pub(super) fn brief(mut self, full_url: String) -> Self {
+        self.rows.truncate(MAX_BRIEF_FINDINGS);
+        for row in &mut self.rows {
+            row.explanation = Explanation::default();
+        }
+        let full_url = (!self.rows.is_empty()).then_some(full_url);
+        Self { full_url, unlisted: 0, footnote: String::new(), ..self }
     }
 
     /// Lists the hops of a call that need attention, most severe first. Without any, it lists the
@@ -178,6 +192,7 @@ impl FindingList {
             unchecked: None,
             footnote: String::new(),
             is_path: false,
+            full_url: None,
         }
         .truncated(MAX_LISTED_FINDINGS)
     }
@@ -191,21 +206,73 @@ impl FindingList {
 
 impl FindingRow {
     pub(super) fn new(context: &RenderContext<'_>, finding: &Finding) -> Self {
+        let remedy = &finding.remedy;
+        let is_here = remedy.peer.is_empty() && remedy.host.is_empty();
         let here = format!("Run in this cluster ({})", context.local_name());
-        let mut details = finding.fields(false);
-        if let Some((_, instruction)) = details.last_mut() {
-            *instruction = instruction.replacen("Run in this cluster", &here, 1);
+        let instruction = remedy.instruction().unwrap_or_default();
+        let instruction = instruction.replacen("Run in this cluster", &here, 1);
+        let step = |(index, command): (usize, &String)| RemedyStep {
+            purpose: None,
+            button: RemedyButton::for_line(context, command).filter(|_| is_here),
+            instruction: prose(context, &instruction).filter(|_| index == 0),
+            command: command.clone(),
+        };
+        let steps: Vec<_> = remedy.commands().iter().enumerate().map(step).collect();
+        let mut advice = finding.advice().unwrap_or_default();
+        if steps.is_empty() && !is_here && (finding.is_broken() || !advice.is_empty()) {
+            advice = format!("Act {}. {advice}", remedy.place());
         }
-        let remedy =
-            |command: &String| Remedy { instruction: String::new(), command: command.clone() };
-        let remedies = finding.remedy.commands().iter().map(remedy).collect();
+        let now = context.now;
+        let since = |at| RelativeTime { at, now, follows_preposition: false, has_date: false };
+        let stated = [&*finding.summary, &finding.effect, &advice];
         Self {
             mark: status_badge(finding.status),
             subject: String::new(),
             subject_url: String::new(),
-            summary: finding.summary.clone(),
-            explanation: Explanation { details, remedies },
+            summary: Prose::new(&sentence(&finding.summary), now),
+            explanation: Explanation {
+                effect: prose(context, &sentence(&finding.effect).replace(" -> ", " → ")),
+                since: finding.since.map(since),
+                evidence: evidence(context, &finding.evidence, &stated),
+                advice: prose(context, &advice),
+                steps,
+            },
         }
+    }
+}
+
+fn prose(context: &RenderContext<'_>, text: &str) -> Option<Prose> {
+    (!text.is_empty()).then(|| Prose::new(text, context.now))
+}
+
+/// Returns the lines that repeat neither each other nor one of `stated`.
+fn evidence(context: &RenderContext<'_>, lines: &[String], stated: &[&str]) -> Vec<Prose> {
+    let mut seen: BTreeSet<String> = stated.iter().copied().map(sentence).collect();
+    let new = lines
+        .iter()
+        .filter(|line| !stated.iter().any(|it| restates(line, it)) && seen.insert(sentence(line)));
+    new.filter_map(|line| prose(context, line)).collect()
+}
+
+/// Returns `true` if `line` ends with the cause in `summary`, and names nothing else.
+fn restates(line: &str, summary: &str) -> bool {
+    const SEPARATORS: [char; 4] = [' ', ',', ':', '/'];
+    const CONNECTIVES: [&str; 6] = ["", "Also", "peering", "with", "calls", "fail"];
+    let cause = summary.rsplit(": ").next().unwrap_or_default();
+    line.trim_end_matches('.').strip_suffix(cause).is_some_and(|start| {
+        let known: Vec<&str> = summary.split(SEPARATORS).chain(CONNECTIVES).collect();
+        start.split(SEPARATORS).all(|word| known.contains(&word))
+    })
+}
+
+/// Returns the button for a near end date that this cluster has set for the page's peer.
+pub(super) fn end_date_button(context: &RenderContext<'_>) -> Option<RemedyButton> {
+    let Body::Peer(peer) = &context.data.body else { return None };
+    match peer.terms.as_ref()?.period().status(context.data.now) {
+        PeriodStatus::EndsSoon(end) | PeriodStatus::Ended(end) => {
+            RemedyButton::for_peering(context, PeeringVerb::EndAt(end), &peer.name)
+        }
+        _ => None,
     }
 }
 
@@ -231,14 +298,21 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> FindingR
         let parts = [&step.purpose, &step.location, &step.remark].map(String::as_str);
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         // A location ends in a colon, which already separates it from the remark.
-        let instruction = parts.join(" · ").replace(": · ", ": ");
-        Remedy { instruction, command: step.command.clone() }
+        let purpose = parts.join(" · ").replace(": · ", ": ");
+        // A step of release 0.5.0, which has no credential, names its cluster only in its text.
+        let is_here = step.credential.is_some() && step.peer.is_empty() && step.host.is_empty();
+        RemedyStep {
+            purpose: prose(context, &purpose),
+            button: RemedyButton::for_line(context, &step.command).filter(|_| is_here),
+            instruction: None,
+            command: step.command.clone(),
+        }
     };
     let mut row = FindingRow {
         mark: status_badge(peerings::status(diagnosis)),
         subject: String::new(),
         subject_url: String::new(),
-        summary: diagnosis.summary.clone(),
+        summary: Prose::new(&sentence(&diagnosis.summary), context.now),
         explanation: Explanation::default(),
     };
     // With many peers the remedies would bury the list, so only a peer's own page shows them.
@@ -250,8 +324,18 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> FindingR
     if has_page && !is_own_page {
         row.subject_url = context.peer_url(&diagnosis.name, Tab::Overview);
     } else {
-        row.explanation.details = diagnosis.details.iter().map(|line| ("", line.clone())).collect();
-        row.explanation.remedies = diagnosis.steps.iter().map(remedy).collect();
+        let steps = &mut row.explanation.steps;
+        steps.extend(diagnosis.steps.iter().map(remedy));
+        let mut stated = vec![diagnosis.summary.as_str()];
+        let advice = Code::TermsEnding.advice();
+        if diagnosis.findings.iter().any(|it| peerings::code(it) == Code::TermsEnding)
+            && let button @ Some(_) = end_date_button(context)
+        {
+            let purpose = prose(context, "Calls stop when the peering ends.");
+            steps.push(RemedyStep { purpose, button, ..RemedyStep::default() });
+            stated.push(&advice);
+        }
+        row.explanation.evidence = evidence(context, &diagnosis.details, &stated);
     }
     row
 }

@@ -37,6 +37,7 @@ impl ReportPanel {
         let (title, interval) = match kind {
             ReportKind::Servers if is_node_list(context) => ("Leader", 3),
             ReportKind::Servers => ("Servers", 3),
+            ReportKind::Doctor if is_start_page(context) => ("Needs attention", 30),
             ReportKind::Doctor => ("Cluster diagnosis", 30),
             ReportKind::Peerings => ("Peering diagnosis", 30),
             ReportKind::Call => ("Result", 30),
@@ -70,6 +71,10 @@ const fn is_node_list(context: &RenderContext<'_>) -> bool {
     matches!(context.data.page.topic, PageKind::Nodes)
 }
 
+const fn is_start_page(context: &RenderContext<'_>) -> bool {
+    matches!(context.data.page.topic, PageKind::Services)
+}
+
 fn render(context: &RenderContext<'_>, report: &Report) -> String {
     match &report.content {
         ReportContent::Servers { servers, .. } if is_node_list(context) => {
@@ -79,6 +84,9 @@ fn render(context: &RenderContext<'_>, report: &Report) -> String {
             ServerTable::new(context, servers, *failure_tolerance).to_string()
         }
         ReportContent::Findings(hops) => FindingList::call(context, hops).to_string(),
+        ReportContent::Cluster(cluster) if is_start_page(context) => {
+            FindingList::cluster(context, cluster).brief(context.href("overview")).to_string()
+        }
         ReportContent::Cluster(cluster) => FindingList::cluster(context, cluster).to_string(),
         ReportContent::Hosts(hosts) => {
             HostTables::new(context, hosts, report.checked_at).to_string()

@@ -5,13 +5,18 @@ use std::collections::BTreeSet;
 use askama::{Template, filters::Safe};
 use model::{PeeringState, Str, import_quota::QuotaStatus, peering::TunnelRole};
 use syntax::shell::quoted;
-use troubleshoot::{report::Group, tunnels};
+use troubleshoot::{
+    commands::PeeringVerb,
+    report::{Code, Group},
+    tunnels,
+};
 
 use super::{
     ICONS,
     allowed_callers::AllowedCallers,
     bar::FilterBar,
     button::Button,
+    findings::end_date_button,
     footer::ListFooter,
     freshness::FreshnessLabel,
     joined,
@@ -20,9 +25,11 @@ use super::{
     peer_dialogs::delete_dialog,
     peer_terms::{self, TermsForm},
     peers::menu,
+    prose::{Prose, sentence},
+    remedy::RemedyButton,
     retry::RetryButton,
     steps::{SetupStep, remaining_steps},
-    trouble::{PeeringProblem, sentence},
+    trouble::PeeringProblem,
 };
 use crate::{
     command::Commands,
@@ -63,8 +70,14 @@ pub(super) struct View<'a> {
     dialog: String,
 }
 
-/// The parts of a text, each with `true` if it is code.
-type Advice = Vec<(bool, String)>;
+/// The notice about a peering's terms or tunnels.
+struct Condition {
+    tone: &'static str,
+    headline: Prose,
+    /// Shown unless there is a button.
+    advice: Prose,
+    button: Option<RemedyButton>,
+}
 
 struct TabLink {
     word: &'static str,
@@ -160,22 +173,29 @@ impl<'a> View<'a> {
             .collect()
     }
 
-    /// Returns the tone, headline and advice of the finding about the terms or tunnels.
-    fn condition(&self) -> Option<(&'static str, String, Advice)> {
+    fn condition(&self) -> Option<Condition> {
         let finding = self.row.condition.as_deref()?;
         let is_bad = finding.is_broken() && finding.code.group() == Group::Tunnel;
-        let text = finding.code.advice();
-        let parts = text.split('`').map(str::to_owned);
-        let advice = [false, true].into_iter().cycle().zip(parts).collect();
-        Some((
-            if is_bad { "bad" } else { "warn" },
-            sentence(&finding.summary, &self.row.name),
-            advice,
-        ))
+        let is_suspended_here = self.peer.terms.as_ref().is_some_and(|it| it.suspended);
+        let button = match finding.code {
+            // That tab has the warning in its diagnosis, and the date among its terms.
+            Code::TermsEnding if self.tab == Tab::Overview => return None,
+            Code::TermsEnding | Code::TermsEnded => end_date_button(self.context),
+            Code::TermsSuspended if is_suspended_here => {
+                RemedyButton::for_peering(self.context, PeeringVerb::Resume, &self.row.name)
+            }
+            _ => None,
+        };
+        Some(Condition {
+            tone: if is_bad { "bad" } else { "warn" },
+            headline: Prose::new(&sentence(&finding.summary), self.context.now),
+            advice: Prose::new(&finding.code.advice(), self.context.now),
+            button,
+        })
     }
 
     /// Returns the label and the value of each term that is set, on either side.
-    fn terms(&self) -> Vec<(&'static str, String)> {
+    fn terms(&self) -> Vec<(&'static str, Prose)> {
         let Peer { terms, group, peer_ends_at, offered, .. } = self.peer;
         let mut rows = match (terms, group) {
             (Some(own), Some(group)) => own.describe_with_group(group),
@@ -184,7 +204,7 @@ impl<'a> View<'a> {
         };
         rows.extend(peer_ends_at.map(|at| ("Ends at the peer", at.to_string())));
         rows.extend((!offered.is_empty()).then(|| ("Offered, not imported", offered.join(", "))));
-        rows
+        peer_terms::with_dates(self.context, rows)
     }
 
     fn tunnel_role(&self) -> Option<&'static str> {

@@ -5,7 +5,7 @@ use model::peering::{PeeringTerms, referenced_group};
 use serde_json::json;
 use syntax::shell::quoted;
 
-use super::{button::Button, form_error::FormError, peer_dialogs::NAME_PATTERN};
+use super::{button::Button, form_error::FormError, peer_dialogs::NAME_PATTERN, prose::Prose};
 use crate::{
     command::Commands,
     context::RenderContext,
@@ -21,6 +21,7 @@ pub(super) struct TermsForm<'a> {
     /// The peer's own terms. An inherited value in a field would be saved as the peer's own.
     terms: &'a PeeringTerms,
     group: Option<&'a PeeringTerms>,
+    inherited: Vec<(&'static str, Prose)>,
     group_api_path: String,
     /// The CLI flags that select the group.
     group_flags: String,
@@ -61,6 +62,7 @@ impl<'a> TermsForm<'a> {
             .or_else(|| context.missing_permission(UiAction::ExportServices));
         Some(Self {
             group,
+            inherited: with_dates(context, group.map(PeeringTerms::describe).unwrap_or_default()),
             group_api_path: context.partition_api_path(&group_path),
             group_flags: group.map(|it| name_flags(context, &it.name)).unwrap_or_default(),
             may_set_group: missing_for_group.is_none(),
@@ -84,10 +86,6 @@ impl<'a> TermsForm<'a> {
         self.group.is_some_and(|group| group.suspended)
     }
 
-    fn inherited(&self) -> Vec<(&'static str, String)> {
-        self.group.map(PeeringTerms::describe).unwrap_or_default()
-    }
-
     fn imports(&self) -> String {
         self.terms.imports.as_deref().unwrap_or_default().join("\n")
     }
@@ -101,6 +99,15 @@ impl<'a> TermsForm<'a> {
             ("terms-connections", "MaxConnections", "Open connections", text(*max_connections)),
         ]
     }
+}
+
+/// Gives each time among described terms as a date and as a relative time.
+pub(super) fn with_dates(
+    context: &RenderContext<'_>,
+    terms: Vec<(&'static str, String)>,
+) -> Vec<(&'static str, Prose)> {
+    let value = |text: &str| Prose::new(text, context.now).with_dates();
+    terms.into_iter().map(|(label, text)| (label, value(&text))).collect()
 }
 
 fn path(name: &str) -> String {

@@ -143,8 +143,7 @@ fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
     let page = || context.peer_url(&peer.name, Tab::Overview);
     let dialog_url = |dialog: Dialog| context.href("peers") + &dialog.query();
     if let Some(finding) = peer.condition.as_ref().filter(|_| !peer.is_stale()) {
-        return Note::new(super::trouble::sentence(&finding.summary, &peer.name))
-            .with_link(page(), "Details");
+        return Note::of_summary(&finding.summary, context.now).with_link(page(), "Details");
     }
     match peer.state {
         PeeringState::Failing if peer.trouble.is_some() => {

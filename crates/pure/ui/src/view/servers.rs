@@ -83,7 +83,7 @@ fn row<'a>(context: &RenderContext<'_>, server: &'a ServerRow) -> Row<'a> {
             (false, false) => "Non-voter",
         },
         mark: match server.problem {
-            None => Badge::small(Tone::Ok, "passing", "Healthy"),
+            None => Badge::small(Tone::Ok, "passing", "OK"),
             Some(_) => Badge::small(Tone::Bad, "critical", "Unhealthy"),
         },
         last_contact: match server.last_contact.as_millis() {

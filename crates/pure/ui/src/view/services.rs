@@ -14,6 +14,7 @@ use super::{
     footer::ListFooter,
     joined,
     note::Note,
+    panel::ReportPanel,
     service_labels::{external_sources, gateway_kind},
     sources::ImportSources,
 };
@@ -22,6 +23,7 @@ use crate::{
     context::{Badge, RenderContext},
     data::{ServiceCalls, ServiceRow},
     page::Sort,
+    report::ReportKind,
 };
 
 #[derive(Template)]
@@ -29,6 +31,7 @@ use crate::{
 pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
+    doctor: ReportPanel,
     bar: FilterBar,
     rows: Vec<Row<'a>>,
     has_traffic: bool,
@@ -83,6 +86,7 @@ impl<'a> View<'a> {
         Self {
             context,
             icons: ICONS,
+            doctor: ReportPanel::new(context, ReportKind::Doctor),
             bar: FilterBar::new(
                 context,
                 "services",

@@ -5,12 +5,16 @@ use model::{
     PeerName,
     mesh::{history::Sample, traffic::FlowEnd},
 };
-use troubleshoot::{report::Status, topology::ServiceRef};
+use troubleshoot::{
+    report::Status,
+    topology::{CallContext, CallState, ServiceRef, evaluate},
+};
 
 use super::{
     chart::Chart,
     figures::{Figures, duration, rate, share},
-    findings::{FindingRow, Prose, status_badge},
+    findings::{FindingRow, status_badge},
+    prose::{Prose, sentence},
     service_mesh::{check_url, prefix},
 };
 use crate::{
@@ -45,8 +49,8 @@ struct Row {
     rate: Chart,
     errors: Chart,
     latency: Chart,
-    /// The verdict on the latest calls; empty if it is unremarkable.
-    note: String,
+    /// The verdict on the latest calls, or the fault that the next ones will meet.
+    note: Option<Prose>,
     finding: Option<FindingRow>,
     check_url: String,
 }
@@ -106,12 +110,14 @@ fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
         .map(|end| end.as_ref().map(ToString::to_string).unwrap_or_default());
     let is_remarkable =
         |(status, sample): (Status, Sample)| status != Status::Ok || sample.failed_per_hour > 0;
+    let fault = predicted_fault(context, pair);
+    let verdict = pair.recent.is_some_and(is_remarkable).then(|| sentence(&pair.summary));
     Row {
         id: element_id("pair", &names.each_ref().map(String::as_str)),
         source: end(context, pair.source.as_ref(), "Unknown caller", false),
         destination: end(context, pair.destination.as_ref(), "No route", true),
         mark: match pair.recent {
-            Some((status, _)) => status_badge(status),
+            Some((status, _)) => status_badge(fault.as_ref().map_or(status, |it| it.0)),
             None => Badge::small(Tone::None, "unknown", "No recent calls"),
         },
         figures: pair_figures(pair),
@@ -119,17 +125,36 @@ fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
         errors: Chart::new("Errors", &errors, |parts| share(parts.into(), ERROR_SCALE))
             .alarming(has_errors && !pair.is_harmless),
         latency: Chart::new("Latency", &series(|it| it.p95), duration),
-        note: if pair.recent.is_some_and(is_remarkable) {
-            pair.summary.clone()
-        } else {
-            String::new()
-        },
+        note: fault.map(|it| it.1).or(verdict).map(|text| Prose::new(&text, context.now)),
         finding: pair.finding.as_ref().map(|finding| FindingRow::new(context, finding)),
         check_url: match (&pair.source, &pair.destination) {
             (Some(from), Some(to)) => check_url(context, &reference(from), &reference(to)),
             _ => String::new(),
         },
     }
+}
+
+/// Returns the status and the first sentence of the topology's reason, if it finds a fault.
+fn predicted_fault(context: &RenderContext<'_>, pair: &PairRow) -> Option<(Status, String)> {
+    let mut calls = context.data.traffic.as_ref()?.calls.iter();
+    let call = calls.find(|it| pair.is_between(&it.source.service, &it.destination.service))?;
+    let policy = context.shell.intention_policy;
+    let is_local = call.source.service.peer.is_local();
+    let peer = call.peer().and_then(|peer| context.data.peer(peer));
+    let facts = CallContext {
+        destination: &call.destination.service.name,
+        allows_by_default: if is_local { policy.allows_local } else { policy.allows_peers },
+        peering: peer.map(|peer| peer.state),
+        is_peering_degraded: peer.is_some_and(|peer| peer.is_degraded()),
+    };
+    let reason = evaluate(call, &facts).into_iter().next()?;
+    let status = match reason.state {
+        CallState::Available => return None,
+        CallState::Unknown => Status::Unknown,
+        CallState::Degraded => Status::Warning,
+        CallState::Broken | CallState::Blocked => Status::Broken,
+    };
+    Some((status, sentence(reason.text.split(". ").next()?)))
 }
 
 fn reference(end: &FlowEnd) -> ServiceRef {

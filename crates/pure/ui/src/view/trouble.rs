@@ -13,13 +13,6 @@ pub(super) struct PeeringProblem {
     pub(super) message: String,
 }
 
-/// Turns a finding's summary into a sentence. The name of `peer` keeps its case.
-pub(super) fn sentence(summary: &str, peer: &str) -> String {
-    let length = usize::from(!summary.starts_with(&format!("{peer} ")));
-    let (first, rest) = summary.split_at_checked(length).unwrap_or(("", summary));
-    format!("{}{rest}.", first.to_uppercase())
-}
-
 impl PeeringProblem {
     /// Describes the instances that a quota rejects on either side of an active peering.
     pub(super) fn for_quota(row: &PeerRow, peer: &Peer) -> Option<Self> {

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use model::{
-    Timestamp,
+    FullName, Timestamp,
     join::{HostInfo, JoinRole, JoinTokenInfo, RemovalKind},
     peering::{self, Diagnosis},
 };
 use serde_json::json;
 use troubleshoot::{
     cluster::{ClusterReport, ServerSummary, gaps},
-    commands::{Command, Credential},
+    commands::{Command, Credential, PeeringVerb, Scope},
     report::{Code, Finding, Status},
 };
 use ui::{
@@ -22,7 +22,7 @@ use super::{
     escaping::{XSS_PAYLOAD, find_injections},
     sample::{SampleCluster, shell},
     sample_mesh::register,
-    text::rows,
+    text::{rows, visible},
 };
 
 const CALL: &str = "fra1/call?source=checkout&destination=stock&destination-peer=ams1";
@@ -146,7 +146,7 @@ fn call_is_confirmed_only_if_every_hop_was_checked() {
     let export =
         Finding::new(Code::ExportMissing, "not exported").in_peer("ams1").command(Command::Doctor);
     let broken = html(vec![upstream(), export]);
-    for text in ["<b>No.", "not exported", "<b>Fix:</b> Run in peer ams1", "consul doctor</pre>"] {
+    for text in ["<b>No.", "Not exported.", "<p>Run in peer ams1", "consul doctor</pre>"] {
         assert!(broken.contains(text), "{text}: {broken}");
     }
 }
@@ -159,7 +159,7 @@ fn broken_hop_comes_first_and_the_others_on_request() {
     ];
     let html = render(CALL, ReportKind::Call, ReportContent::Findings(hops));
     let (shown, collapsed) = html.split_once(r#"<details class="passed">"#).unwrap();
-    assert!(shown.contains("not exported") && !shown.contains("checkout has the upstream"));
+    assert!(shown.contains("Not exported.") && !shown.contains("checkout has the upstream"));
     assert!(collapsed.contains("checkout has the upstream"), "{collapsed}");
 }
 
@@ -184,7 +184,7 @@ fn checks_that_a_role_may_not_run_are_one_line_below_the_findings() {
     let all = html(vec![tokens(), agents(), Finding::new(Code::QuorumNoLeader, "2 are down")]);
     let (above, _) = all.split_once("Not fully checked: agents, token expiry").unwrap();
     assert!(above.contains("<b>1 finding.") && above.contains("2 are down"), "{above}");
-    assert!(!all.contains("the pool is unknown"), "{all}");
+    assert!(!all.contains("pool is unknown"), "{all}");
     assert!(html(vec![tokens()]).contains("OK</span> <b>No problems found."));
     assert!(html(vec![agents()]).contains("Unknown</span> <b>The diagnosis is incomplete."));
 }
@@ -222,7 +222,7 @@ fn overview_names_the_unhealthy_server() {
     let html = render("fra1/overview", ReportKind::Servers, content);
     assert_eq!(
         rows(&html),
-        ["b Healthy Leader b 0.5.0 b 7", "a Unhealthy Voter a 0.5.0 a 12 s 7 not responding"]
+        ["b OK Leader b 0.5.0 b 7", "a Unhealthy Voter a 0.5.0 a 12 s 7 not responding"]
     );
     assert!(html.contains("1 of 2 healthy. The cluster cannot tolerate"), "{html}");
 }
@@ -260,7 +260,126 @@ fn polled_report_is_only_its_panel() {
 fn commands_in_a_finding_are_shown_as_code() {
     let finding = Finding::new(Code::QuorumNoLeader, "an odd ` stays").fix("Run `a < b` again.");
     let html = render(CALL, ReportKind::Call, ReportContent::Findings(vec![finding]));
-    assert!(html.contains("an odd ` stays") && html.contains("Run <code>a &#60; b</code> again."));
+    assert!(html.contains("An odd ` stays") && html.contains("Run <code>a &#60; b</code> again."));
+}
+
+fn hop_html(data: &PageData, finding: Finding) -> String {
+    let content = ReportContent::Findings(vec![finding]);
+    data.report_html(&shell(), &Report { kind: ReportKind::Call, checked_at: data.now, content })
+}
+
+#[test]
+fn summary_is_a_sentence_in_which_names_keep_their_case() {
+    let data = SampleCluster::new().data(CALL);
+    for (summary, expected) in [
+        ("no intention allows web", "No intention allows web."),
+        ("calls to db fail.", "Calls to db fail."),
+        ("server s1 is down", "Server s1 is down."),
+        ("web has no upstream", "web has no upstream."),
+        ("server is not exported", "server is not exported."),
+        ("gateway to db: calls fail", "gateway to db: calls fail."),
+        ("élan fails", "élan fails."),
+    ] {
+        let html = hop_html(&data, Finding::new(Code::ExportMissing, summary).evidence(expected));
+        assert_eq!(html.matches(&format!(">{expected}<")).count(), 1, "{html}");
+    }
+}
+
+#[test]
+fn cause_is_repeated_only_for_another_subject() {
+    let lines = ["ams1", "billing"].map(|it| format!("Also, peering with {it}: db is down."));
+    let finding = Finding::new(Code::ExportMissing, "web to peer:ams1/db: db is down");
+    let html = hop_html(&SampleCluster::new().data(CALL), finding.evidence_lines(lines.clone()));
+    assert_eq!(lines.map(|line| html.contains(&line)), [false, true], "{html}");
+}
+
+#[test]
+fn times_are_relative_except_in_commands() {
+    let data = SampleCluster::new().data(CALL);
+    let [past, end] = [-180, 9 * 86_400 - 5].map(|it| Timestamp(data.now.0 + it * 1_000_000_000));
+    let finding = Finding::new(Code::TermsEnding, format!("it ends at {end}"))
+        .since(past)
+        .evidence(format!("Valid until {end}, set at {past}."))
+        .fix(format!("Pass `-ends {end}`."));
+    let text = visible(&hop_html(&data, finding));
+    let flag = format!("-ends {end}");
+    for part in ["It ends in 9 days.", "Began3 min ago", "9 days from now, set 3 min ago.", &flag] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+}
+
+const RESUME: Command<'_> =
+    Command::Peering { verb: PeeringVerb::Resume, scope: Scope::NONE, name: "ams1" };
+const BUTTON: &str = r#"<a class="btn" href="/ui/fra1/"#;
+
+#[test]
+fn remedy_has_a_button_only_in_this_cluster_and_with_permission() {
+    let sample = SampleCluster::new();
+    let scope = Scope::partition("default");
+    let peering = |verb| Command::Peering { verb, scope, name: "ams1" };
+    let [source, destination] = ["peer:ams1/web", "stock"].map(|it| FullName::parse(it).unwrap());
+    let allow = Command::Allow { source, destination };
+    let intention = "intentions?source-peer=ams1&#38;source=web&#38;destination=stock";
+    let manage = r#"peering = "write""#;
+    for (command, rules, path) in [
+        (RESUME, manage, "peers/ams1#terms-summary"),
+        (peering(PeeringVerb::Delete), manage, "peers?delete=ams1"),
+        (peering(PeeringVerb::EndAt(Timestamp(0))), manage, "peers/ams1/terms"),
+        (Command::AddImport { scope, peer: "ams1", service: "db" }, manage, "peers/ams1/terms"),
+        (
+            Command::ExportToPeer { scope, service: "db", peer: "ams1" },
+            r#"operator = "write""#,
+            "peers/ams1/export",
+        ),
+        (allow, r#"service "stock" { policy = "read" intentions = "write" }"#, intention),
+    ] {
+        let finding = || Finding::new(Code::ExportMissing, "x").command(command);
+        let permitted = sample.data_with_rules(CALL, rules);
+        let html = hop_html(&permitted, finding());
+        assert!(html.contains(&format!("{BUTTON}{path}\"")), "{html}");
+        let other = r#"operator = "read" service "web" { policy = "read" intentions = "write" }"#;
+        let line = command.to_string();
+        for html in [
+            hop_html(&sample.data_with_rules(CALL, other), finding()),
+            hop_html(&permitted, finding().in_peer("billing")),
+            hop_html(
+                &permitted,
+                Finding::new(Code::ExportMissing, &line).evidence(&line).fix(format!("`{line}`")),
+            ),
+        ] {
+            assert!(!html.contains(BUTTON) && html.contains(&line), "{html}");
+        }
+    }
+}
+
+#[test]
+fn remedy_has_no_button_if_its_target_or_permission_is_uncertain() {
+    let data = SampleCluster::new().data(CALL);
+    let has_button = |data: &PageData, flags: &str| {
+        let mut finding = Finding::new(Code::TermsSuspended, "x");
+        let line = format!("consul peering resume {flags}");
+        finding.remedy.set_received(vec![line], Credential::Operator);
+        hop_html(data, finding).contains(BUTTON)
+    };
+    assert!(has_button(&data, "-name ams1"));
+    for flags in ["-partition lab -name ams1", "-name group:g", "-name ams1 -force"] {
+        assert!(!has_button(&data, flags), "{flags}");
+    }
+    let released = json!({"missing_reads": [], "is_partial": false, "missing_permission": {}});
+    let permissions = serde_json::from_value(released).unwrap();
+    assert!(!has_button(&PageData { permissions, ..data }, "-name ams1"));
+
+    let operator = Some(Credential::Operator);
+    for (credential, peer, expected) in
+        [(operator, "", true), (operator, "ams1", false), (None, "", false)]
+    {
+        let command = RESUME.to_string();
+        let step = peering::Step { command, credential, peer: peer.into(), ..Default::default() };
+        let found = Diagnosis { steps: vec![step], ..diagnosis("ams1", "BROKEN", "x") };
+        let content = ReportContent::Diagnoses(vec![found]);
+        let html = render("fra1/peers/ams1", ReportKind::Peerings, content);
+        assert_eq!(html.contains("Resume…"), expected, "{credential:?} {peer}");
+    }
 }
 
 #[test]
@@ -276,7 +395,10 @@ fn peer_list_names_an_impaired_peer_and_its_page_has_the_remedy() {
     let impaired = || diagnosis("ams1", "IMPAIRED", "no sidecar");
     let all = ReportContent::Diagnoses(vec![diagnosis("billing", "OK", "fine"), impaired()]);
     let list = render("fra1/peers", ReportKind::Peerings, all);
-    assert!(list.contains("1 of 2 peerings") && list.contains("<b>ams1:</b> no sidecar"), "{list}");
+    assert!(
+        list.contains("1 of 2 peerings") && list.contains("<b>ams1:</b> No sidecar."),
+        "{list}"
+    );
     let own = ReportContent::Diagnoses(vec![impaired()]);
     assert!(render("fra1/peers/ams1", ReportKind::Peerings, own).contains("no sidecar</pre>"));
 }
@@ -288,7 +410,7 @@ fn peering_with_an_inconclusive_finding_is_not_ok() {
         render("fra1/peers", ReportKind::Peerings, ReportContent::Diagnoses(vec![checked]))
     };
     let unchecked = html(peering::Finding::EndpointsUnchecked { count: 1, reason: String::new() });
-    assert!(unchecked.contains("a doubt") && !unchecked.contains("No problems"), "{unchecked}");
+    assert!(unchecked.contains("A doubt.") && !unchecked.contains("No problems"), "{unchecked}");
     assert!(html(peering::Finding::NoMeshGateway).contains("No problems found"));
 }
 

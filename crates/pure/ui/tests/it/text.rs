@@ -15,3 +15,8 @@ pub(crate) fn row(html: &str, name: &str) -> String {
     let found = rows(html).into_iter().find(|row| row.split(' ').next() == Some(name));
     found.unwrap_or_else(|| panic!("no row {name} in {html}"))
 }
+
+/// Returns `html` without its tags.
+pub(crate) fn visible(html: &str) -> String {
+    html.split('<').filter_map(|part| Some(part.split_once('>')?.1)).collect()
+}

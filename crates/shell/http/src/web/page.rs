@@ -16,6 +16,9 @@ const SETTINGS_PATH: &str = "settings";
 /// Header with the path of a trace's test request. A link or a form on another site cannot set it,
 /// and so cannot have a request sent to an application.
 const TEST_PATH_HEADER: &str = "x-consul-test-path";
+/// Header of the script's own requests for a page. The script expects that the page's object may
+/// have been deleted, but a browser logs every 404 as an error.
+const REFRESH_HEADER: &str = "x-consul-refresh";
 
 impl UiRequest {
     pub(super) async fn page_reply(&self) -> Reply {
@@ -52,12 +55,20 @@ impl UiRequest {
         }
         let read = query_page(&self.api, caller, &page).await?;
         let data = read.result.value();
-        let status = if data.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
+        let status = self.page_status(data);
         // Cache the rendered HTML, which is identical for clients with the same key.
         let body = read
             .result
             .encoded(&cache_key(shell), |_| Ok::<_, HttpError>(data.html(shell).into_bytes()))?;
         Ok(html_reply(body).with_status(status))
+    }
+
+    fn page_status(&self, data: &PageData) -> StatusCode {
+        if data.is_found() || self.headers.contains_key(REFRESH_HEADER) {
+            StatusCode::OK
+        } else {
+            StatusCode::NOT_FOUND
+        }
     }
 
     /// Renders a page with a report, which is never cached. The checks run even if the store
@@ -79,7 +90,7 @@ impl UiRequest {
         let (data, status) = match read {
             Ok(read) => {
                 let data = read.result.value();
-                let status = if data.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
+                let status = self.page_status(data);
                 // A cached result has the time of its first read, which may precede the report.
                 (PageData { now, ..PageData::clone(data) }, status)
             }

@@ -3,7 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use model::Timestamp;
 use troubleshoot::{
-    report::{Finding, Status},
+    report::Status,
     topology::{Health, ProxyRow},
 };
 
@@ -13,7 +13,7 @@ use crate::{
     context::{Badge, RenderContext, Tone},
     page::MeshPage,
     url::element_id,
-    view::{ICONS, bar::FilterBar, footer::ListFooter},
+    view::{ICONS, bar::FilterBar, findings::FindingRow, footer::ListFooter},
 };
 
 #[derive(Template)]
@@ -93,7 +93,7 @@ struct Row<'a> {
     config: String,
     leaf: String,
     failing_check: Option<&'a str>,
-    problems: Vec<&'a Finding>,
+    problems: Vec<FindingRow>,
     /// The last rejection, which remains after the proxy has recovered.
     rejection: String,
 }
@@ -132,7 +132,12 @@ fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
             .map(|leaf| minute(leaf.valid_before))
             .unwrap_or_default(),
         failing_check: proxy.failing_check.as_deref(),
-        problems: proxy.findings.iter().filter(|finding| finding.status != Status::Ok).collect(),
+        problems: proxy
+            .findings
+            .iter()
+            .filter(|finding| finding.status != Status::Ok)
+            .map(|finding| FindingRow::new(context, finding))
+            .collect(),
         rejection: rejection
             .map(|it| format!("{}, {}: {}", minute(it.at), it.resource_type, it.message))
             .unwrap_or_default(),

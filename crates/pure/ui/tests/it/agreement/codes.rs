@@ -10,6 +10,7 @@ use model::{
 };
 use troubleshoot::{
     call::{Crossing, PathFacts, causes, evidence::Evidence, root_cause},
+    cluster::ClusterReport,
     doctor::{
         causes::{Call, Causes, Support},
         unobserved::UnobservedQuery,
@@ -19,9 +20,10 @@ use troubleshoot::{
     report::{Code, Finding},
     topology::{CallContext, Calls, Links, evaluate},
 };
+use ui::report::{Report, ReportContent, ReportKind};
 
 use super::*;
-use crate::sample_mesh::flow;
+use crate::{sample_mesh::flow, text::visible};
 
 /// The faults of the peering precede those of the destination.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
@@ -179,6 +181,21 @@ fn surveyed(mut grouped: Causes, row: &StoredPeering, diagnosis: &Diagnosis) -> 
     grouped.into_findings(&BTreeSet::new()).remove(0)
 }
 
+/// Expects that the start page asks for the report of `doctor`, and shows its verdict and cause.
+fn assert_start_page_shows(sample: &SampleCluster, finding: &Finding) {
+    let data = sample.data(&ui::Page::home("fra1", Tenancy::default()));
+    let kind = ReportKind::requested(&data.page.topic, "report=doctor").unwrap();
+    let found = ClusterReport { findings: vec![finding.clone()], ..ClusterReport::default() };
+    let content = ReportContent::Cluster(Box::new(found));
+    let report = Report { kind, checked_at: data.now, content };
+    let html = data.html_with_report(&shell(), Some(&report));
+    let text = visible(html.split_once("Needs attention").unwrap().1).replace("&#39;", "'");
+    let cause = finding.summary.split(" at 20").next().unwrap();
+    for part in [&format!("{} 1 finding.", finding.status), cause] {
+        assert!(text.to_lowercase().contains(&part.to_lowercase()), "{part}: {text}");
+    }
+}
+
 /// Returns the first code of the trace, `traffic`, `peering doctor`, `doctor` and the topology.
 fn first_codes(sample: &SampleCluster, row: &StoredPeering, seen: &Flow) -> [Code; 5] {
     let (from, to) = (seen.key.source.clone().unwrap(), seen.key.destination.clone().unwrap());
@@ -186,11 +203,13 @@ fn first_codes(sample: &SampleCluster, row: &StoredPeering, seen: &Flow) -> [Cod
     let pair = listed(sample);
     let calls = vec![Call::predicted(from, to, pair.clone())];
     let grouped = Causes::new(&[], &Support::default(), calls, sample.now());
+    let first = surveyed(grouped, row, &diagnosis);
+    assert_start_page_shows(sample, &first);
     [
         root_cause(&traced(sample, row, seen)).unwrap().code.clone(),
         pair.code,
         peerings::code(&diagnosis.findings[0]),
-        surveyed(grouped, row, &diagnosis).code,
+        first.code,
         shown(sample, Some(row.peering.state), seen),
     ]
 }
@@ -315,6 +334,7 @@ fn planned_work_without_calls_has_one_code_and_doctor_only_warns() {
         let mut grouped = Causes::new(&[], &Support::default(), predictions(&sample), sample.now());
         grouped.groups[0].apply_trace(&hops);
         let first = surveyed(grouped, &row, &diagnosis);
+        assert_start_page_shows(&sample, &first);
         assert_eq!((first.code, first.status), (code, Warning));
     }
 }
@@ -341,6 +361,46 @@ fn topology_and_traffic_name_the_same_cause_of_a_local_call() {
         assert_eq!(shown(&sample, None, &seen), code);
         let pair = listed(&sample);
         assert_eq!((pair.code, pair.status), (code, Broken));
+    }
+}
+
+#[test]
+fn overview_and_topology_agree_on_a_fault_after_the_latest_call() {
+    for (faults, status) in
+        [(&[][..], Status::Ok), (&[Fault::NoIntention], Broken), (&[Fault::Suspended], Broken)]
+    {
+        let mut sample = caller(&["passing"], faults);
+        plant(&mut sample, faults, PEER);
+        let seen = Flow { last_call_age: Duration::from_secs(15), ..outbound(Reason::Other, 0) };
+        sample.flows.insert("web-sidecar-proxy".to_owned(), vec![seen]);
+        assert_eq!(topology(&sample, OUTBOUND, false), status);
+        for page in ["fra1/overview", "fra1/services/web"] {
+            let row = call(&sample.html(page), OUTBOUND);
+            assert!(row.to_uppercase().starts_with(&status.to_string()), "{faults:?}: {row}");
+        }
+    }
+}
+
+#[test]
+fn long_cell_shows_its_cause_and_the_rest_on_request() {
+    let html = caller(&["critical"], &[Fault::StoppedSidecar]).html("fra1/topology");
+    assert!(html.contains("the sidecar of api on node n1 is down.</summary>"), "{html}");
+}
+
+#[test]
+fn peer_page_gives_its_end_date_once() {
+    let mut sample = cluster(|_| {});
+    let mut row = plant(&mut sample, &[], PEER);
+    let end = model::Timestamp(sample.now().0 + 9 * 86_400 * 1_000_000_000);
+    let terms = json!({"Partition": "default", "Name": PEER, "EndsAt": end});
+    sample.apply(serde_json::from_value(json!({"PeeringTermsPut": {"terms": terms}})).unwrap());
+    row.live.as_mut().unwrap().terms = Reader::new(&sample.store).peering_terms("default", PEER);
+    sample.set_peering(&row);
+    let content = ReportContent::Diagnoses(vec![diagnose(&sample, &row, false)]);
+    let report = Report { kind: ReportKind::Peerings, checked_at: sample.now(), content };
+    let text = visible(&sample.data("fra1/peers/ams1").html_with_report(&shell(), Some(&report)));
+    for part in [&end.to_string()[..10], "UTC, in 9 days", "ends in 9 days", "Change end date"] {
+        assert_eq!(text.matches(part).count(), 1, "{part}: {text}");
     }
 }
 
