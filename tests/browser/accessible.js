@@ -37,7 +37,9 @@ test("axe finds no violations on any page or dialog, in both themes", async () =
   assertNoPageErrors();
 });
 
-test("axe finds no violations in the menus of a narrow window", async () => {
+test("axe finds no violations in the menus of a narrow window", async (t) => {
+  await first.request("PUT", "/v1/namespace", { Name: "audited" });
+  t.after(() => first.request("DELETE", "/v1/namespace/audited"));
   const page = await open({ width: 360 });
   await page.goto(first.page("overview"));
   assert.deepEqual(await findings(page), []);

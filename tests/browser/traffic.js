@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
+import { checkChart } from "./chart.js";
 import { first, second } from "./cluster.js";
 import { expect } from "./expect.js";
 import { row } from "./steps.js";
@@ -69,6 +70,8 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   await pages.goto(first.page("services/quotes"));
   await expect(pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("img", { name: /^Rate in the last hour.*no data for/ })).isVisible();
   assert.deepEqual(await findViolations(pages), []);
+  await pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("link", { name: /^Rate in the last hour/ }).click();
+  await checkChart(pages, "service-resolver quotes created", () => configure("service-resolver", { ConnectTimeout: "7s" }));
   await pages.goto(second.page(`peers?delete=${first.name}`));
   await expect(pages.getByRole("dialog").getByText(/^Calls from broker to .*quotes will fail/)).isVisible();
   await configure("service-defaults", { Protocol: "http" });

@@ -3,7 +3,7 @@
 //! The lines have the reader's permissions, so they must not be sent to a peer, or shown to a token
 //! on whose behalf an agent reads.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 use model::{
     NodeName, Scope, Str, Timestamp,
@@ -101,13 +101,9 @@ pub(crate) fn before_failure(
     if !state::changes::is_recording(reader.store()) {
         return vec![NOT_RECORDING.to_owned()];
     }
-    let path = Path::read(reader, datacenter, source, destination);
     let at = |offset: i64| Timestamp(first_failure.0.saturating_add(offset));
     let period = at(-MAX_AGE_NANOS)..=at(TOLERANCE_NANOS);
-    let is_wanted = |it: &Change| period.contains(&it.time) && path.includes(reader, it);
-    let partitions: BTreeSet<&Str> = path.ends.iter().map(|end| &end.partition).collect();
-    let changes: BTreeSet<Change> =
-        partitions.into_iter().flat_map(|it| visible_changes(reader, it, &is_wanted)).collect();
+    let changes = on_path(reader, datacenter, source, destination, &period);
     let (mut listed, later): (Vec<_>, Vec<_>) =
         changes.iter().partition(|it| it.time <= first_failure);
     // These may be reactions to the failure, so they must not displace the last earlier change.
@@ -118,6 +114,21 @@ pub(crate) fn before_failure(
         format!("Changed at {change}{note}")
     };
     listed.into_iter().rev().take(MAX_LINES).map(line).collect()
+}
+
+/// Returns the readable changes of `period` on the path of a call, oldest first.
+pub fn on_path(
+    reader: &Reader<'_>,
+    datacenter: &Str,
+    source: Option<&FlowEnd>,
+    destination: &FlowEnd,
+    period: &RangeInclusive<Timestamp>,
+) -> BTreeSet<Change> {
+    let path = Path::read(reader, datacenter, source, destination);
+    let is_wanted = |it: &Change| period.contains(&it.time) && path.includes(reader, it);
+    let partitions: BTreeSet<&Str> = path.ends.iter().map(|end| &end.partition).collect();
+
+    partitions.into_iter().flat_map(|it| visible_changes(reader, it, &is_wanted)).collect()
 }
 
 struct Path {

@@ -36,6 +36,7 @@
 // any     bind           mirrors a field, or the `body`, `flags`, `call` or `file`, shell-quoted
 //         in-file        quotes for a configuration file instead
 
+import { refreshChart } from "./script/chart.js";
 import { showChoices } from "./script/choices.js";
 import { find } from "./script/elements.js";
 import { refreshAges } from "./script/clock.js";
@@ -203,6 +204,7 @@ setInterval(() => {
   refreshAges();
   reconnectIfIdle();
   flushDeferred();
+  refreshChart();
   runDueReports();
 }, 1000);
 

@@ -59,6 +59,7 @@ const SCRIPTS: &[&str] = &[
     include_str!("../assets/script/elements.js"),
     include_str!("../assets/script/settings.js"),
     include_str!("../assets/script/choices.js"),
+    include_str!("../assets/script/chart.js"),
     include_str!("../assets/script/clock.js"),
     include_str!("../assets/script/merge.js"),
     include_str!("../assets/script/session.js"),

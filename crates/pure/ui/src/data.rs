@@ -37,7 +37,7 @@ use state::{
 };
 
 pub use acl::{AclData, LinkChoices, OidcProvider, TokenRow, UsedBy};
-pub use call::CallChoices;
+pub use call::{CallChoices, LastHour};
 pub use callers::{CallerRow, Callers, Decision, PeerCallers};
 pub use catalog::NodeRow;
 pub(crate) use config::HIDDEN_KEY;
@@ -217,7 +217,9 @@ impl Page {
                 let list = query::ChangeList { tenancy, ..query::ChangeList::default() };
                 Body::Changes(list.select(reader))
             }
-            PageKind::Call(_) => Body::Call(CallChoices::read(reader, &self.location, &peers)),
+            PageKind::Call(draft) => {
+                Body::Call(CallChoices::read(reader, leader, &self.location, draft, &peers))
+            }
             PageKind::Search { includes_keys } => {
                 Body::Search(SearchResults::read(reader, self, &peers, &tenancies, *includes_keys))
             }

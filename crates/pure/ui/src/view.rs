@@ -26,6 +26,7 @@ mod intentions;
 mod key;
 mod keys;
 mod l7;
+mod last_hour;
 mod login;
 mod menu;
 mod node;

@@ -1,7 +1,7 @@
 //! The menus that show and change the page's partition and namespace.
 
 use askama::{Template, filters::HtmlSafe};
-use model::{Str, Tenancy};
+use model::{Str, Tenancy, tenancy::default_name};
 
 use super::RenderContext;
 
@@ -24,6 +24,8 @@ struct SwitcherMenu {
     current: Str,
     choices: Vec<Choice>,
     unlisted: usize,
+    /// `true` if there is nothing to choose, so that a narrow window omits the menu.
+    is_only_default: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +73,7 @@ fn menu(
         label,
         current: current.clone(),
         choices: names.iter().take(MAX_LISTED_NAMES).map(choice).collect(),
+        is_only_default: names.iter().chain([current]).all(|name| *name == default_name()),
         unlisted: names.len().saturating_sub(MAX_LISTED_NAMES),
     }
 }

@@ -165,6 +165,31 @@ impl PageTraffic {
 }
 
 impl PairRow {
+    /// Reads one pair as `own`, its end in this partition, sees it. Returns `None` if it has no
+    /// history that the caller may read.
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        datacenter: &Str,
+        own: &FlowEnd,
+        [source, destination]: [&FlowEnd; 2],
+    ) -> Option<Self> {
+        let history = histories(reader, leader, own).into_iter().find(|it| {
+            it.source.matches(source) && it.destination.iter().any(|to| to.matches(destination))
+        })?;
+        let query = TrafficQuery {
+            partition: own.partition.clone(),
+            datacenter: datacenter.clone(),
+            source: history.source.service.name.clone().into(),
+            destination: destination.service.name.folded().into(),
+            ..TrafficQuery::default()
+        };
+        let recent = Query::run(&query, reader, leader).pairs.into_iter().map(Self::new);
+        let mut pairs = recent.filter(|pair| pair.has_history(&history)).collect();
+        add_earlier(&mut pairs, vec![history]);
+        pairs.pop()
+    }
+
     fn new(pair: PairTraffic) -> Self {
         let failed = pair.failures.values().copied().fold(0, u64::saturating_add);
         let p95 = pair.latency_microseconds.map(|latency| latency.p95);

@@ -1,10 +1,10 @@
-//! The "Can A call B?" page: a form, and the hops of the call that it names.
+//! The "Can A call B?" page: a form, and the last hour and the hops of the call that it names.
 
 use askama::Template;
 use model::{PeerName, Str};
 use syntax::shell::quoted;
 
-use super::{ICONS, panel::ReportPanel};
+use super::{ICONS, last_hour::LastHourSection, panel::ReportPanel};
 use crate::{
     command::Commands, context::RenderContext, data::CallChoices, page::CallDraft,
     report::ReportKind,
@@ -21,6 +21,7 @@ pub(super) struct View<'a> {
     destination_peers: Vec<PeerChoice<'a>>,
     has_namespaces: bool,
     has_partitions: bool,
+    last_hour: Option<LastHourSection<'a>>,
     result: Option<ReportPanel>,
     commands: Commands,
 }
@@ -48,6 +49,7 @@ impl<'a> View<'a> {
                 || !draft.namespace.is_empty()
                 || !draft.source_namespace.is_empty(),
             has_partitions: tenancies.partitions.len() > 1 || !draft.partition.is_empty(),
+            last_hour: choices.last_hour.as_deref().map(|it| LastHourSection::new(context, it)),
             result: draft.is_complete().then(|| ReportPanel::new(context, ReportKind::Call)),
             commands: if draft.is_complete() {
                 Commands::new(command(context, draft))

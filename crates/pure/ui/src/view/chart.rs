@@ -1,37 +1,140 @@
-//! A small chart of one figure over the last hour.
+//! The chart of one figure of a pair over the last hour.
 
 use std::fmt::Write;
 
 use askama::{Template, filters::HtmlSafe};
-use model::mesh::history::STEPS;
+use model::mesh::history::{STEPS, Sample};
+use troubleshoot::report::Status;
+
+use super::figures::{duration, rate, share};
+use crate::data::PairRow;
 
 /// Height of the `viewBox`, whose width is one unit for each step.
-const HEIGHT: u64 = 24;
+const HEIGHT: u64 = 100;
+/// Lowest height of a value above zero, which keeps it apart from the baseline.
+const MIN_HEIGHT: u64 = 3;
+/// Errors are charted in parts of this number.
+const ERROR_SCALE: u32 = 10_000;
+/// Number of steps that the words "no data" need in the smallest chart.
+const LABEL_STEPS: usize = 30;
 
-/// Renders nothing if no step has a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Metric {
+    Rate,
+    Errors,
+    Latency,
+}
+
+impl Metric {
+    pub(super) const ALL: [Self; 3] = [Self::Rate, Self::Errors, Self::Latency];
+
+    pub(super) const fn title(self) -> &'static str {
+        match self {
+            Self::Rate => "Rate",
+            Self::Errors => "Errors",
+            Self::Latency => "Latency (p95)",
+        }
+    }
+
+    fn value(self, sample: Sample) -> Option<u32> {
+        match self {
+            Self::Rate => Some(sample.calls_per_hour),
+            Self::Errors => {
+                let failed = u64::from(sample.failed_per_hour) * u64::from(ERROR_SCALE);
+                u32::try_from(failed.div_ceil(u64::from(sample.calls_per_hour.max(1)))).ok()
+            }
+            Self::Latency => sample.p95,
+        }
+    }
+
+    /// Returns one value for each step, oldest first.
+    pub(super) fn values(self, pair: &PairRow) -> Vec<Option<u32>> {
+        let mut values: Vec<_> = pair.history.iter().map(|it| self.value((*it)?)).collect();
+        // The history lags by some seconds, and its peak must not be below the current figure.
+        if let Some((last, (status, sample))) = values.last_mut().zip(pair.recent)
+            && status != Status::Unknown
+        {
+            *last = self.value(sample).max(*last);
+        }
+        values
+    }
+
+    pub(super) fn peak<'a>(self, pairs: impl IntoIterator<Item = &'a PairRow>) -> u32 {
+        pairs.into_iter().flat_map(|pair| self.values(pair)).flatten().max().unwrap_or(0)
+    }
+
+    /// Rounds `peak` up to the top of an axis, so that its half also prints without rounding.
+    pub(super) fn axis_top(self, peak: u32) -> u32 {
+        // 0.1 calls per second, 1% and 0.1 ms.
+        let unit: u64 = if self == Self::Rate { 360 } else { 100 };
+        let tops = (0..8).flat_map(|power| [2, 4, 6, 10].map(|it| it * unit * 10_u64.pow(power)));
+        tops.filter_map(|top| u32::try_from(top).ok()).find(|top| *top >= peak).unwrap_or(peak)
+    }
+
+    pub(super) fn format(self, pair: &PairRow, value: u32) -> String {
+        let unit = if pair.is_http { "req" } else { "conn" };
+        match self {
+            Self::Rate if value == 0 => format!("0 {unit}/s"),
+            Self::Rate => rate(value, unit),
+            Self::Errors => share(value.into(), ERROR_SCALE.into()),
+            Self::Latency => duration(value),
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "chart.html")]
 pub(super) struct Chart {
-    /// The highest value in words, which is the top of the scale.
+    /// The highest value in words; empty if no step has a value.
     peak: String,
     /// The text equivalent.
     label: String,
-    /// SVG paths: the values, the area below them, and the steps without a value.
+    /// SVG paths: the values, and the area below them.
     line: String,
     area: String,
-    gaps: String,
+    /// The middle of a long run of steps without a value, in percent of the width.
+    gap: Option<usize>,
     is_alarming: bool,
 }
 
 impl HtmlSafe for Chart {}
 
+/// A chart in a table. It renders nothing if no step has a value.
+#[derive(Template)]
+#[template(path = "chart_small.html")]
+pub(super) struct SmallChart<'a> {
+    chart: &'a Chart,
+    href: &'a str,
+}
+
+impl HtmlSafe for SmallChart<'_> {}
+
 impl Chart {
-    /// Draws one value for each step, oldest first. The line ends where a value is `None`.
-    pub(super) fn new(title: &str, values: &[Option<u32>], format: impl Fn(u32) -> String) -> Self {
-        let Some(max) = values.iter().flatten().copied().max() else { return Self::default() };
-        // Round up, so that only zero is on the baseline.
-        let y = |value: u32| HEIGHT - (u64::from(value) * HEIGHT).div_ceil(u64::from(max.max(1)));
-        let mut chart = Self { peak: format(max), ..Self::default() };
+    /// Draws `metric` on a scale from zero to `top`.
+    pub(super) fn new(metric: Metric, pair: &PairRow, top: u32) -> Self {
+        let values = metric.values(pair);
+        let max = values.iter().flatten().copied().max();
+        let peak = max.map(|max| metric.format(pair, max)).unwrap_or_default();
+        let summary = match values.iter().filter(|value| value.is_none()).count() {
+            _ if max.is_none() => "no data".to_owned(),
+            0 => format!("peak {peak}"),
+            minutes => format!("peak {peak}, no data for {minutes} min"),
+        };
+        Self {
+            peak,
+            label: format!("{} in the last hour: {summary}", metric.title()),
+            is_alarming: metric == Metric::Errors && max > Some(0) && !pair.is_harmless,
+            ..Self::draw(&values, top)
+        }
+    }
+
+    /// Draws nothing where a value is `None`.
+    fn draw(values: &[Option<u32>], top: u32) -> Self {
+        let y = |value: u32| match (u64::from(value) * HEIGHT).div_ceil(u64::from(top.max(1))) {
+            0 => HEIGHT,
+            height => HEIGHT - height.clamp(MIN_HEIGHT, HEIGHT),
+        };
+        let mut chart = Self::default();
         let mut x = 0;
         for run in values.chunk_by(|a, b| a.is_some() == b.is_some()) {
             let heights: Vec<u64> = run.iter().flatten().copied().map(y).collect();
@@ -42,21 +145,17 @@ impl Chart {
             if let Some(first) = heights.first() {
                 let _ = write!(chart.line, "M{x} {first}{steps}");
                 let _ = write!(chart.area, "M{x} {HEIGHT}{steps}V{HEIGHT}z");
-            } else {
-                let _ = write!(chart.gaps, "M{x} 0h{}V{HEIGHT}H{x}z", run.len());
+            } else if run.len() >= LABEL_STEPS {
+                chart.gap = Some((2 * x + run.len()) * 50 / STEPS);
             }
             x += run.len();
         }
-        let missing = match values.iter().filter(|value| value.is_none()).count() {
-            0 => String::new(),
-            minutes => format!(", no data for {minutes} min"),
-        };
-        chart.label = format!("{title} in the last hour: peak {}{missing}", chart.peak);
         chart
     }
 
-    pub(super) fn alarming(self, is_alarming: bool) -> Self {
-        Self { is_alarming, ..self }
+    /// Adds the peak, and a link to `href` unless that is empty.
+    pub(super) const fn small<'a>(&'a self, href: &'a str) -> SmallChart<'a> {
+        SmallChart { chart: self, href }
     }
 }
 
@@ -66,11 +165,16 @@ mod tests {
 
     #[test]
     fn gap_interrupts_the_line_and_zero_does_not() {
-        let values = [Some(100), Some(0), Some(0), None, None, Some(1)];
-        let chart = Chart::new("Rate", &values, |value| value.to_string());
-        assert_eq!(chart.line, "M0 0V0h1V24h2M5 23V23h1");
-        assert_eq!(chart.gaps, "M3 0h2V24H3z");
-        assert_eq!(chart.label, "Rate in the last hour: peak 100, no data for 2 min");
-        assert_eq!(Chart::new("Rate", &[None], |_| String::new()).to_string().trim(), "");
+        let chart = Chart::draw(&[Some(100), Some(0), Some(0), None, None, Some(1)], 100);
+        assert_eq!(chart.line, "M0 0V0h1V100h2M5 97V97h1");
+        let empty = Chart::draw(&[None; STEPS], 0);
+        assert_eq!([chart.gap, empty.gap], [None, Some(50)]);
+        assert_eq!(empty.small("").to_string().trim(), "");
+    }
+
+    #[test]
+    fn axis_ends_at_a_round_value_that_covers_the_peak() {
+        assert_eq!([0, 201, 10_000].map(|it| Metric::Errors.axis_top(it)), [200, 400, 10_000]);
+        assert_eq!([3_601, u32::MAX].map(|it| Metric::Rate.axis_top(it)), [7_200, u32::MAX]);
     }
 }

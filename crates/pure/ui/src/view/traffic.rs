@@ -11,8 +11,8 @@ use troubleshoot::{
 };
 
 use super::{
-    chart::Chart,
-    figures::{Figures, duration, rate, share},
+    chart::{Chart, Metric},
+    figures::Figures,
     findings::{FindingRow, status_badge},
     prose::{Prose, sentence},
     service_mesh::{check_url, prefix},
@@ -22,9 +22,6 @@ use crate::{
     data::{Calls, PairRow},
     url::{element_id, encode_segment},
 };
-
-/// Errors are charted in parts of this number.
-const ERROR_SCALE: u64 = 10_000;
 
 /// A section with the page's pairs. It renders nothing if there are none.
 #[derive(Clone, Debug, Default, Template)]
@@ -71,10 +68,11 @@ impl HtmlSafe for End {}
 impl TrafficSection {
     pub(super) fn new(context: &RenderContext<'_>, title: &'static str) -> Self {
         let Some(traffic) = &context.data.traffic else { return Self::default() };
+        let tops = Metric::ALL.map(|metric| metric.peak(&traffic.pairs));
         Self {
             title,
             total: traffic.total.filter(|_| traffic.pairs.len() > 1).map(Figures::of_calls),
-            rows: traffic.pairs.iter().map(|pair| row(context, pair)).collect(),
+            rows: traffic.pairs.iter().map(|pair| row(context, pair, tops)).collect(),
             omitted: traffic.omitted_pairs,
             proxies_not_reporting: traffic.proxies_not_reporting,
         }
@@ -89,23 +87,8 @@ pub(super) fn pair_figures(pair: &PairRow) -> Option<Figures> {
     Some(Figures { has_errors: figures.has_errors && !pair.is_harmless, ..figures })
 }
 
-fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
-    let series = |value: fn(Sample) -> Option<u32>| -> Vec<Option<u32>> {
-        let mut values: Vec<_> = pair.history.iter().map(|it| it.and_then(value)).collect();
-        // The history lags by some seconds, and its peak must not be below the current figure.
-        if let Some((last, (status, sample))) = values.last_mut().zip(pair.recent)
-            && status != Status::Unknown
-        {
-            *last = value(sample).max(*last);
-        }
-        values
-    };
-    let errors = series(|sample| {
-        let failed = u64::from(sample.failed_per_hour) * ERROR_SCALE;
-        u32::try_from(failed.div_ceil(u64::from(sample.calls_per_hour.max(1)))).ok()
-    });
-    let has_errors = errors.iter().flatten().any(|errors| *errors > 0);
-    let unit = if pair.is_http { "req" } else { "conn" };
+/// `tops` has the top of each column's scale, in the order of [`Metric::ALL`].
+fn row(context: &RenderContext<'_>, pair: &PairRow, tops: [u32; 3]) -> Row {
     let names = [&pair.source, &pair.destination]
         .map(|end| end.as_ref().map(ToString::to_string).unwrap_or_default());
     let is_remarkable =
@@ -121,10 +104,9 @@ fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
             None => Badge::small(Tone::None, "unknown", "No recent calls"),
         },
         figures: pair_figures(pair),
-        rate: Chart::new("Rate", &series(|it| Some(it.calls_per_hour)), |it| rate(it, unit)),
-        errors: Chart::new("Errors", &errors, |parts| share(parts.into(), ERROR_SCALE))
-            .alarming(has_errors && !pair.is_harmless),
-        latency: Chart::new("Latency", &series(|it| it.p95), duration),
+        rate: Chart::new(Metric::Rate, pair, tops[0]),
+        errors: Chart::new(Metric::Errors, pair, tops[1]),
+        latency: Chart::new(Metric::Latency, pair, tops[2]),
         note: fault.map(|it| it.1).or(verdict).map(|text| Prose::new(&text, context.now)),
         finding: pair.finding.as_ref().map(|finding| FindingRow::new(context, finding)),
         check_url: match (&pair.source, &pair.destination) {

@@ -118,3 +118,11 @@ fn exporting_is_optional_for_a_peer_that_only_imports() {
     assert!(!sample.html("fra1/peers/billing").contains("setup steps"));
     assert!(sample.html("fra1/peers/store-porto").contains("Choose the services to export"));
 }
+
+#[test]
+fn narrow_window_omits_only_menus_without_a_choice() {
+    let omitted = |html: String| html.matches(" data-only-default>").count();
+    assert_eq!(omitted(SampleCluster::empty().html("fra1/nodes")), 2);
+    assert_eq!(omitted(with_tenancies().html("fra1/nodes")), 0);
+    assert_eq!(omitted(with_tenancies().html("_finance/fra1/nodes")), 1);
+}

@@ -73,7 +73,7 @@ impl query::LeaderView for SampleCluster {
 
     fn histories(&self, service: &FlowEnd) -> Vec<PairHistory> {
         let has_end = |pair: &&PairHistory| {
-            pair.source == *service || pair.destination.as_ref() == Some(service)
+            pair.destination.iter().chain([&pair.source]).any(|end| end.matches(service))
         };
         self.histories.iter().filter(has_end).cloned().collect()
     }

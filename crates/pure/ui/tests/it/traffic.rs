@@ -8,8 +8,11 @@ use model::mesh::{
         FlowEnd, Reason,
     },
 };
+use serde_json::json;
+use state::{Command, Envelope, FORMAT, RequestId};
 
 use super::{
+    escaping::{XSS_PAYLOAD, find_injections},
     sample::{SampleCluster, shell},
     sample_mesh::{call, flow, shop},
     text::{row, rows},
@@ -54,7 +57,7 @@ fn failing_pair_comes_first_with_its_last_hour() {
     let sample = busy();
     for path in ["fra1/overview", "fra1/services/web"] {
         let html = sample.html(path);
-        let first = rows(&html).remove(0);
+        let first = rows(&html).remove(0).replace("no data ", "");
         let figures =
             "web → calls api Broken 10 req/s peak 20 req/s 100% peak 100% 12 ms peak 12 ms";
         assert!(first.starts_with(figures), "{first}");
@@ -62,13 +65,14 @@ fn failing_pair_comes_first_with_its_last_hour() {
         assert!(html.contains("Rate in the last hour: peak 20 req/s, no data for 58 min"));
     }
     let earlier = call(&sample.html("fra1/services/admin"), "web → calls admin");
-    assert!(earlier.starts_with("No recent calls peak 77 req/s peak 25% peak 5.0 ms"), "{earlier}");
+    let peaks = "No recent calls no data peak 77 req/s no data peak 25% no data peak 5.0 ms";
+    assert!(earlier.starts_with(peaks), "{earlier}");
 }
 
 #[test]
 fn deliberate_denials_are_no_errors_of_a_service() {
     let mut sample = shop();
-    sample.write_config_entry(&serde_json::json!({
+    sample.write_config_entry(&json!({
         "Kind": "service-intentions", "Name": "admin",
         "Sources": [{"Name": "api", "Action": "deny"}],
     }));
@@ -86,7 +90,10 @@ fn history_needs_both_services_and_every_node() {
             r#"service_prefix "{services}" {{ policy = "read" }}
             node_prefix "{nodes}" {{ policy = "read" }}"#
         );
-        sample.data_with_rules("fra1/services/admin", &rules).html(&shell()).contains("77 req/s")
+        let [list, pair] = ["fra1/services/admin", "fra1/call?source=web&destination=admin"]
+            .map(|path| sample.data_with_rules(path, &rules).html(&shell()).contains("77 req/s"));
+        assert_eq!(list, pair);
+        list
     };
     assert!(shows_history("", ""));
     assert!(!shows_history("admin", ""));
@@ -114,4 +121,101 @@ fn deleting_a_peering_lists_its_calls() {
         assert!(html.contains(calls) && !html.contains("to api will fail"), "{html}");
     }
     assert!(!sample.html("fra1/peers?delete=billing").contains("will fail"));
+}
+
+const PAIR: &str = "fra1/call?source=web&destination=api";
+
+/// Returns a cluster with changes of several ages, on and off the path of [`PAIR`].
+fn changed() -> SampleCluster {
+    let mut sample = SampleCluster::empty();
+    sample.histories = busy().histories;
+    let now = u64::try_from(sample.data(PAIR).now.0 / 1_000_000).unwrap();
+    let mut apply = |minutes: u64, command: Command| {
+        let index = sample.store.index() + 1;
+        let (now, request_id) = (now - minutes * 60_000, RequestId(index, 9));
+        sample.store.apply(index, &Envelope { format: FORMAT, now, request_id, command });
+    };
+    apply(90, Command::RaiseApplyVersion { version: state::APPLY_VERSION });
+    for (minutes, name) in [(60, "web"), (29, "api"), (10, "unrelated")] {
+        let raw = json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": "7s"});
+        let (mut entry, tenancy) =
+            (model::ConfigEntry::decode(&raw).unwrap(), model::Tenancy::default());
+        entry.set_tenancy(&tenancy);
+        entry.normalize().unwrap();
+        let put = json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}});
+        apply(minutes, serde_json::from_value(put).unwrap());
+    }
+    sample
+}
+
+#[test]
+fn small_charts_share_a_scale_and_link_to_their_pair() {
+    let html = busy().html("fra1/services/web");
+    // 20 req/s are 26% of the other pair's 77 req/s.
+    assert!(html.contains(r#"d="M30 74V74h1M59 87V87h1""#), "{html}");
+    assert_eq!(html.matches(r#"destination=api"><svg class="chart""#).count(), 3);
+}
+
+#[test]
+fn pair_page_tells_no_data_from_no_calls() {
+    let mut sample = busy();
+    sample.histories[0].samples[58] = Some(Sample::default());
+    let expected = [
+        "Now 10 req/s 100% 12 ms",
+        "1 min ago 0 req/s No calls No calls",
+        "2 min ago No data No data No data",
+    ];
+    for path in [PAIR, "fra1/call?source=WEB&destination=Api"] {
+        assert_eq!(rows(&sample.html(path))[..3], expected);
+    }
+    assert!(sample.html(PAIR).contains("<span>20 req/s</span><span>10 req/s</span><span>0<"));
+    assert!(sample.html("fra1/call?source=api&destination=web").contains("No chart"));
+}
+
+#[test]
+fn pair_page_charts_both_directions_of_a_peering() {
+    let mut sample = busy();
+    sample.histories[0].source.peer = "ams1".into();
+    sample.histories[1].destination =
+        Some(FlowEnd::new(&"ams1".into(), "default", "default", "stock"));
+    assert!(sample.html(PAIR).contains("No chart"));
+    assert!(sample.html(&format!("{PAIR}&source-peer=ams1")).contains("peak 20 req/s"));
+    let html = sample.html("fra1/call?source=web&destination=stock&destination-peer=ams1");
+    assert!(row(&html, "Now").contains("10 req/s") && html.contains("peak 77 req/s"));
+}
+
+#[test]
+fn chart_marks_the_readable_changes_of_the_hour_on_the_path() {
+    assert!(busy().html(PAIR).contains(model::change::NOT_RECORDING));
+    let mut sample = changed();
+    let html = sample.html(PAIR);
+    assert!(html.contains("Changes on the path: 1<") && html.contains(r#"<line x1="50.00%""#));
+    assert!(row(&html, "29").contains("20 req/s 25% 5.0 ms service-resolver api"));
+
+    sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "web",
+        "Sources": [{"Name": "admin", "Action": "deny"}]}));
+    for (access, is_shown) in [("read", true), ("deny", false)] {
+        let rules = format!(
+            r#"service_prefix "" {{ policy = "read" intentions = "{access}" }}
+            node_prefix "" {{ policy = "read" }}"#
+        );
+        let html = sample.data_with_rules(PAIR, &rules).html(&shell());
+        assert!(html.contains("service-resolver api"));
+        assert_eq!(html.contains("intentions web"), is_shown);
+    }
+}
+
+#[test]
+fn chart_escapes_the_names_in_changes() {
+    let mut data = changed().data(PAIR);
+    let ui::data::Body::Call(call) = &mut data.body else { panic!("not a call") };
+    let (_, change) = &mut call.last_hour.as_mut().unwrap().changes[0];
+    (change.name, change.accessor) = (XSS_PAYLOAD.into(), XSS_PAYLOAD.into());
+    assert!(find_injections(&data.html(&shell())).is_empty());
+}
+
+#[test]
+fn call_data_of_an_earlier_release_has_no_chart() {
+    let old: ui::data::CallChoices = serde_json::from_value(json!({"names": []})).unwrap();
+    assert_eq!(old.last_hour, None);
 }
