@@ -50,8 +50,8 @@ fn removed_hosts_of_the_call_table_are_refused_among_thousands() {
         let bystander = mesh.home.client(&[&web]);
         wait_eq("web is allowed", (true, 200, 403), || Ok(mesh.outcomes(&bystander, "")));
         assert_eq!(mesh.outcomes(&mesh.home.client(&[&web, &last]), ""), (false, 403, 403));
-        let stranger = mesh.home.client(&[&service_uri(HOME, "stranger")]);
-        assert_eq!(mesh.outcomes(&stranger, ""), (false, 403, 403));
+        let other_caller = mesh.home.client(&[&service_uri(HOME, "other_caller")]);
+        assert_eq!(mesh.outcomes(&other_caller, ""), (false, 403, 403));
         for case in table["removals"]["calls"].as_array().unwrap() {
             let uri = case["caller"].as_str().unwrap().replace('{', "").replace('}', ".consul");
             let subject = case["subject"].as_str().map(|name| format!("CN={name}"));
