@@ -2,6 +2,7 @@
 
 mod code;
 mod encoding;
+mod prose;
 mod remedy;
 mod status;
 
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::commands::Command;
 
 pub use code::{Code, Group, Unlisted};
+pub use prose::sentence;
 pub use remedy::Remedy;
 pub use status::Status;
 

@@ -23,7 +23,7 @@ use crate::{
     destination::Subject,
     health::Health,
     links::Origin,
-    report::{Code, Finding, Group, Status},
+    report::{Code, Finding, Group, Status, sentence},
 };
 
 /// The state of a call, worst first.
@@ -171,14 +171,7 @@ fn of_hop(call: &Call, hop: &Finding) -> Reason {
         format!("in {}: ", hop.remedy.peer)
     };
     let summary = place + &hop.summary;
-    let mut text = paragraph(&summary, &hop.details());
-    // A name at the start of the sentence keeps its spelling.
-    let first = summary.split(' ').next().unwrap_or_default();
-    let ends = [&call.source.service, &call.destination.service];
-    if first.contains('/') || ends.iter().any(|end| end.name.matches(first)) {
-        text.replace_range(..first.len(), first);
-    }
-    reason(state, hop.code.clone(), text)
+    reason(state, hop.code.clone(), paragraph(&summary, &hop.details()))
 }
 
 fn subject(call: &Call) -> Subject {
@@ -390,10 +383,7 @@ fn receiver_reason(call: &Call, fault: &ProxyFault) -> Reason {
 
 /// Formats a finding's summary as a sentence, followed by its details.
 fn paragraph(summary: &str, details: &[String]) -> String {
-    let mut chars = summary.chars();
-    let first = chars.next().map(|c| c.to_ascii_uppercase());
-    let sentence: String = first.into_iter().chain(chars).chain(['.']).collect();
-    details.iter().fold(sentence, |text, line| text + " " + line)
+    details.iter().fold(sentence(summary), |text, line| text + " " + line)
 }
 
 /// Converts a fault of a service's proxies to a reason. `total` is the call's state if the fault

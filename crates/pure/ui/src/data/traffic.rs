@@ -23,10 +23,7 @@ use troubleshoot::{
     topology::{self, Call, Links, Origin, ServiceRef},
 };
 
-use crate::{
-    location::PageLocation,
-    page::{Dialog, MeshPage, Page, PageKind},
-};
+use crate::page::{Dialog, MeshPage, Page, PageKind};
 
 /// Maximum number of pairs on a service's page, and on any other page.
 const MAX_PAIRS_OF_SERVICE: usize = 20;
@@ -45,9 +42,6 @@ pub struct PageTraffic {
     pub services: Vec<(FlowEnd, ServiceCalls)>,
     /// Number of the partition's proxies that report none, or only some, of their calls.
     pub proxies_not_reporting: usize,
-    /// The topology's facts about those of `pairs` that are OK. They show a fault that began after
-    /// the latest call, or that keeps calls from being counted.
-    pub calls: Vec<Call>,
 }
 
 /// The figures of one or more pairs.
@@ -82,6 +76,10 @@ pub struct PairRow {
     pub finding: Option<Finding>,
     /// The samples of [`PairHistory`]. Empty if the server has none, or if ACLs hide them.
     pub history: Vec<Option<Sample>>,
+    /// The topology's call to each target of the pair, if it has recent calls. They show a fault
+    /// that began after the latest call, or that keeps calls from being counted.
+    #[serde(default)]
+    pub edges: Vec<Call>,
 }
 
 impl PageTraffic {
@@ -159,7 +157,7 @@ impl PageTraffic {
             let found = known.into_iter().find(|history| pair.has_history(history));
             pair.history = found.map(|history| history.samples).unwrap_or_default();
         }
-        traffic.calls = topology_calls(reader, leader, page, &pairs);
+        add_edges(reader, leader, &page.location.tenancy, &page.location.datacenter, &mut pairs);
         Some(Self { pairs, ..traffic })
     }
 }
@@ -185,8 +183,11 @@ impl PairRow {
             ..TrafficQuery::default()
         };
         let recent = Query::run(&query, reader, leader).pairs.into_iter().map(Self::new);
-        let mut pairs = recent.filter(|pair| pair.has_history(&history)).collect();
+        let mut pairs: Vec<Self> = recent.filter(|pair| pair.has_history(&history)).collect();
         add_earlier(&mut pairs, vec![history]);
+        let tenancy =
+            Tenancy { partition: own.partition.clone(), namespace: own.service.namespace.clone() };
+        add_edges(reader, leader, &tenancy, datacenter, &mut pairs);
         pairs.pop()
     }
 
@@ -203,6 +204,7 @@ impl PairRow {
             summary: pair.summary,
             finding: pair.finding,
             history: Vec::new(),
+            edges: Vec::new(),
         }
     }
 
@@ -223,29 +225,32 @@ impl PairRow {
     }
 }
 
-/// Reads the topology's call for each pair whose latest calls succeeded.
-fn topology_calls(
+/// Gives each pair with recent calls its edges.
+fn add_edges(
     reader: &Reader<'_>,
     leader: &dyn LeaderView,
-    page: &Page,
-    pairs: &[PairRow],
-) -> Vec<Call> {
-    let is_ok = |it: &&PairRow| matches!(it.recent, Some((Status::Ok, _))) && !it.is_harmless;
-    if !pairs.iter().any(|it| is_ok(&it)) {
-        return Vec::new();
+    tenancy: &Tenancy,
+    datacenter: &Str,
+    pairs: &mut [PairRow],
+) {
+    if !pairs.iter().any(|it| it.recent.is_some() && it.destination.is_some()) {
+        return;
     }
-    let PageLocation { tenancy, datacenter, .. } = &page.location;
     let Links { all, mut meshed, .. } = Links::read(reader, tenancy, datacenter, None);
     meshed.retain(|it| {
         pairs.iter().flat_map(PairRow::ends).any(|end| end.service.name.matches(&it.name))
     });
     let mut calls = topology::Calls::new(reader, leader, &tenancy.partition, datacenter);
     let mut links = calls.with_observed(reader, tenancy, all, &meshed);
-    links.retain(|link| {
-        !matches!(link.origin, Origin::Failover(_))
-            && pairs.iter().filter(is_ok).any(|it| it.is_between(&link.source, &link.destination))
-    });
-    links.into_iter().map(|link| calls.resolve(reader, link)).collect()
+    links.retain(|link| !matches!(link.origin, Origin::Failover(_)));
+    for pair in pairs.iter_mut().filter(|it| it.recent.is_some()) {
+        for link in &links {
+            let mut names = link.upstreams.iter().chain([&link.destination]);
+            if names.any(|to| pair.is_between(&link.source, to)) {
+                pair.edges.push(calls.resolve(reader, link.clone()));
+            }
+        }
+    }
 }
 
 /// Returns the histories of a service's pairs that the caller may read. A history sums the proxies
@@ -284,6 +289,7 @@ fn add_earlier(pairs: &mut Vec<PairRow>, histories: Vec<PairHistory>) {
         summary: String::new(),
         finding: None,
         history: history.samples,
+        edges: Vec::new(),
     }));
 }
 

@@ -4,9 +4,12 @@ use askama::Template;
 use model::{PeerName, Str};
 use syntax::shell::quoted;
 
-use super::{ICONS, last_hour::LastHourSection, panel::ReportPanel};
+use super::{ICONS, last_hour::LastHourSection, panel::ReportPanel, service_mesh::pair_state};
 use crate::{
-    command::Commands, context::RenderContext, data::CallChoices, page::CallDraft,
+    command::Commands,
+    context::{Badge, RenderContext},
+    data::CallChoices,
+    page::CallDraft,
     report::ReportKind,
 };
 
@@ -21,6 +24,7 @@ pub(super) struct View<'a> {
     destination_peers: Vec<PeerChoice<'a>>,
     has_namespaces: bool,
     has_partitions: bool,
+    mark: Option<Badge>,
     last_hour: Option<LastHourSection<'a>>,
     result: Option<ReportPanel>,
     commands: Commands,
@@ -49,6 +53,7 @@ impl<'a> View<'a> {
                 || !draft.namespace.is_empty()
                 || !draft.source_namespace.is_empty(),
             has_partitions: tenancies.partitions.len() > 1 || !draft.partition.is_empty(),
+            mark: choices.last_hour.as_deref().map(|it| pair_state(context, &it.pair).0),
             last_hour: choices.last_hour.as_deref().map(|it| LastHourSection::new(context, it)),
             result: draft.is_complete().then(|| ReportPanel::new(context, ReportKind::Call)),
             commands: if draft.is_complete() {

@@ -3,48 +3,27 @@
 use askama::{Template, filters::HtmlSafe};
 use model::Timestamp;
 use syntax::gotime::parse_rfc3339;
+pub(super) use troubleshoot::report::sentence;
 
 use crate::context::RelativeTime;
-
-/// The words of our own with which a summary can start. Any other word may be a name.
-const OPENINGS: &str = "a,agent,all,an,another,callers,calls,cannot,certificate,checks,connections,\
-    every,gateway,gossip,in,it,its,last,mesh,nearly,no,node,none,not,nothing,on,one,only,peering,\
-    reachability,requests,responses,server,sidecar,sidecars,some,stray,the,there,these,this,\
-    through,tunnels,two,upstream";
-/// The words that follow a name, as in `gateway is not exported` and `server to db`.
-const AFTER_NAME: &str = "and,calls,can,cannot,does,exports,gets,has,hides,in,is,may,on,reports,\
-    runs,to,uses,was";
-/// The openings after which those words are no sign of a name.
-const PHRASES: &str = "all calls ,calls to ,connections to ,it ,its ,no calls ,nothing ,\
-    requests to ,some calls ,the ,there ";
 
 /// Maximum length of a cell's text that is shown whole, and minimum length of its lead, in bytes.
 const MAX_CELL_LENGTH: usize = 140;
 const MIN_LEAD_LENGTH: usize = 30;
 
-/// Splits a long text after its opening, which names the cause.
-pub(super) fn split_lead(text: &str) -> Option<(Prose, Prose)> {
-    let (end, _) = text.match_indices(". ").find(|(at, _)| *at >= MIN_LEAD_LENGTH)?;
-    let (lead, rest) = text.split_at_checked(end + 1)?;
-    (text.len() > MAX_CELL_LENGTH).then(|| (Prose::new(lead, None), Prose::new(rest, None)))
+/// Returns the opening of a text, which names the cause. It does not end inside a code span.
+pub(super) fn lead(text: &str) -> &str {
+    text.match_indices(". ")
+        .filter_map(|(at, _)| text.get(..=at))
+        .find(|it| it.len() > MIN_LEAD_LENGTH && it.matches('`').count().is_multiple_of(2))
+        .unwrap_or(text)
 }
 
-/// Turns a summary into a sentence. A first word that may be a name keeps its case.
-pub(super) fn sentence(summary: &str) -> String {
-    let mut text = summary.trim_end().to_owned();
-    let mut words = summary.split(' ');
-    let first = words.next().unwrap_or_default();
-    let second = words.next().unwrap_or_default();
-    let is_subject = second.starts_with('(') || AFTER_NAME.split(',').any(|it| it == second);
-    let is_ours = PHRASES.split(',').any(|it| summary.starts_with(it))
-        || (!is_subject && OPENINGS.split(',').any(|it| it == first));
-    if let Some(letter) = text.get_mut(..1).filter(|_| is_ours) {
-        letter.make_ascii_uppercase();
-    }
-    if !text.is_empty() && !text.ends_with(['.', ':', '?', '!']) {
-        text.push('.');
-    }
-    text
+/// Splits a long text after its [`lead`].
+pub(super) fn split_lead(text: &str) -> Option<(Prose, Prose)> {
+    let (start, rest) = text.split_at_checked(lead(text).len())?;
+    let is_long = text.len() > MAX_CELL_LENGTH && !rest.is_empty();
+    is_long.then(|| (Prose::new(start, None), Prose::new(rest, None)))
 }
 
 /// Text whose spans in backticks are code, and whose other RFC 3339 times are relative.

@@ -13,7 +13,10 @@ mod topology;
 
 use askama::Template;
 
-pub(super) use self::{call::check_url, party::prefix};
+pub(super) use self::{
+    call::{check_url, pair_state},
+    party::prefix,
+};
 use crate::{context::RenderContext, data::MeshData};
 
 pub(super) fn render(context: &RenderContext<'_>, data: &MeshData) -> String {

@@ -5,20 +5,17 @@ use model::{
     PeerName,
     mesh::{history::Sample, traffic::FlowEnd},
 };
-use troubleshoot::{
-    report::Status,
-    topology::{CallContext, CallState, ServiceRef, evaluate},
-};
+use troubleshoot::{report::Status, topology::ServiceRef};
 
 use super::{
     chart::{Chart, Metric},
     figures::Figures,
-    findings::{FindingRow, status_badge},
+    findings::FindingRow,
     prose::{Prose, sentence},
-    service_mesh::{check_url, prefix},
+    service_mesh::{check_url, pair_state, prefix},
 };
 use crate::{
-    context::{Badge, RenderContext, Tone},
+    context::{Badge, RenderContext},
     data::{Calls, PairRow},
     url::{element_id, encode_segment},
 };
@@ -69,10 +66,13 @@ impl TrafficSection {
     pub(super) fn new(context: &RenderContext<'_>, title: &'static str) -> Self {
         let Some(traffic) = &context.data.traffic else { return Self::default() };
         let tops = Metric::ALL.map(|metric| metric.peak(&traffic.pairs));
+        let mut rows: Vec<Row> =
+            traffic.pairs.iter().map(|pair| row(context, pair, tops)).collect();
+        rows.sort_by_key(|it| (it.figures.is_none(), it.mark.tone.sort_key()));
         Self {
             title,
             total: traffic.total.filter(|_| traffic.pairs.len() > 1).map(Figures::of_calls),
-            rows: traffic.pairs.iter().map(|pair| row(context, pair, tops)).collect(),
+            rows,
             omitted: traffic.omitted_pairs,
             proxies_not_reporting: traffic.proxies_not_reporting,
         }
@@ -93,50 +93,25 @@ fn row(context: &RenderContext<'_>, pair: &PairRow, tops: [u32; 3]) -> Row {
         .map(|end| end.as_ref().map(ToString::to_string).unwrap_or_default());
     let is_remarkable =
         |(status, sample): (Status, Sample)| status != Status::Ok || sample.failed_per_hour > 0;
-    let fault = predicted_fault(context, pair);
-    let verdict = pair.recent.is_some_and(is_remarkable).then(|| sentence(&pair.summary));
+    let (mark, fault) = pair_state(context, pair);
+    let verdict = (pair.finding.is_none() && pair.recent.is_some_and(is_remarkable))
+        .then(|| sentence(&pair.summary));
     Row {
         id: element_id("pair", &names.each_ref().map(String::as_str)),
         source: end(context, pair.source.as_ref(), "Unknown caller", false),
         destination: end(context, pair.destination.as_ref(), "No route", true),
-        mark: match pair.recent {
-            Some((status, _)) => status_badge(fault.as_ref().map_or(status, |it| it.0)),
-            None => Badge::small(Tone::None, "unknown", "No recent calls"),
-        },
+        mark,
         figures: pair_figures(pair),
         rate: Chart::new(Metric::Rate, pair, tops[0]),
         errors: Chart::new(Metric::Errors, pair, tops[1]),
         latency: Chart::new(Metric::Latency, pair, tops[2]),
-        note: fault.map(|it| it.1).or(verdict).map(|text| Prose::new(&text, context.now)),
+        note: fault.or(verdict).map(|text| Prose::new(&text, context.now)),
         finding: pair.finding.as_ref().map(|finding| FindingRow::new(context, finding)),
         check_url: match (&pair.source, &pair.destination) {
             (Some(from), Some(to)) => check_url(context, &reference(from), &reference(to)),
             _ => String::new(),
         },
     }
-}
-
-/// Returns the status and the first sentence of the topology's reason, if it finds a fault.
-fn predicted_fault(context: &RenderContext<'_>, pair: &PairRow) -> Option<(Status, String)> {
-    let mut calls = context.data.traffic.as_ref()?.calls.iter();
-    let call = calls.find(|it| pair.is_between(&it.source.service, &it.destination.service))?;
-    let policy = context.shell.intention_policy;
-    let is_local = call.source.service.peer.is_local();
-    let peer = call.peer().and_then(|peer| context.data.peer(peer));
-    let facts = CallContext {
-        destination: &call.destination.service.name,
-        allows_by_default: if is_local { policy.allows_local } else { policy.allows_peers },
-        peering: peer.map(|peer| peer.state),
-        is_peering_degraded: peer.is_some_and(|peer| peer.is_degraded()),
-    };
-    let reason = evaluate(call, &facts).into_iter().next()?;
-    let status = match reason.state {
-        CallState::Available => return None,
-        CallState::Unknown => Status::Unknown,
-        CallState::Degraded => Status::Warning,
-        CallState::Broken | CallState::Blocked => Status::Broken,
-    };
-    Some((status, sentence(reason.text.split(". ").next()?)))
 }
 
 fn reference(end: &FlowEnd) -> ServiceRef {

@@ -3,8 +3,8 @@
 use model::mesh::traffic::FlowState;
 use troubleshoot::{
     authorization::Verdict,
-    report::Status,
-    topology::{Call, CallState, Origin},
+    report::{Group, Status},
+    topology::{Call, CallState, Origin, Reason},
 };
 
 use super::party::UNKNOWN;
@@ -30,9 +30,13 @@ pub(super) fn rank(state: Badge) -> u8 {
     }
 }
 
-/// Returns the status of a call whose worst reason has `state`. As on the Overview and in `doctor`,
+/// Returns the status of a call on every page. `reasons` has the worst first. As in `doctor`,
 /// observed failures decide it, and a fault of an unused upstream is a warning.
-pub(super) fn state_badge(call: &Call, state: CallState) -> Badge {
+pub(super) fn state_badge(call: &Call, reasons: &[Reason]) -> Badge {
+    let state = reasons.first().map_or(CallState::Available, |it| it.state);
+    let is_degraded = reasons
+        .iter()
+        .any(|it| it.state == CallState::Degraded && it.code.group() != Group::Intention);
     let from = &call.source.service;
     let is_broken = state == CallState::Broken;
     // A proxy that is down counts no failures, so its figures prove nothing.
@@ -45,7 +49,9 @@ pub(super) fn state_badge(call: &Call, state: CallState) -> Badge {
         None | Some((FlowState::Idle, _) | (FlowState::Succeeding, Status::Ok)) => {
             predicted_badge(state)
         }
+        // Harmless failures, such as deliberate denials, must not hide another fault.
         Some((_, Status::Ok)) if is_broken => BROKEN,
+        Some((_, Status::Ok)) if is_degraded => WARNING,
         Some((_, status)) => status_badge(status),
     }
 }

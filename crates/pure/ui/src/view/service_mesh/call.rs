@@ -11,11 +11,12 @@ use super::{
     party::{PartyLabel, prefix},
 };
 use crate::{
-    context::{Badge, RenderContext},
+    context::{Badge, RenderContext, Tone},
+    data::PairRow,
     page::CallDraft,
     shell::FeatureState,
     url::element_id,
-    view::{bar::FilterBar, figures::Figures},
+    view::{bar::FilterBar, figures::Figures, findings::status_badge, prose::lead},
 };
 
 /// A call in words.
@@ -66,7 +67,7 @@ impl CallRow {
         };
         let reasons = evaluate(call, &facts);
         let worst = reasons.first().map_or(CallState::Available, |reason| reason.state);
-        let state = state_badge(call, worst);
+        let state = state_badge(call, &reasons);
         let is_prediction = worst == CallState::Broken && state.word != BROKEN.word;
         let texts = reasons.iter().map(|reason| reason.text.as_str());
         let texts = is_prediction.then_some("A new call would fail.").into_iter().chain(texts);
@@ -122,6 +123,11 @@ impl CallRow {
         rows
     }
 
+    /// Returns `note` as plain text.
+    pub(super) fn tooltip(&self) -> String {
+        self.note.replace('`', "")
+    }
+
     pub(super) fn label_icon(&self) -> &'static str {
         if self.has_fault && self.state.word != BROKEN.word {
             WARNING.icon
@@ -138,6 +144,26 @@ impl CallRow {
             &self.source.cluster
         }
     }
+}
+
+/// Returns the status of a pair, which is that of its worst edge in the graph, and never better
+/// than that of its recent calls. Also returns the cause, if those calls do not show it.
+pub(in crate::view) fn pair_state(
+    context: &RenderContext<'_>,
+    pair: &PairRow,
+) -> (Badge, Option<String>) {
+    let Some((status, _)) = pair.recent else {
+        return (Badge::small(Tone::None, "unknown", "No recent calls"), None);
+    };
+    let observed = status_badge(status);
+    let edges = pair.edges.iter().filter_map(|call| {
+        let row = CallRow::new(context, call);
+        // Another target of the route may be unknown only because it gets no calls.
+        let is_direct = pair.is_between(&call.source.service, &call.destination.service);
+        (is_direct || row.has_fault).then_some(row)
+    });
+    let worst = edges.min_by_key(|it| rank(it.state)).filter(|it| rank(it.state) < rank(observed));
+    worst.map_or((observed, None), |it| (it.state, Some(lead(&it.note).to_owned())))
 }
 
 /// Reduces `rows` to those that match the page's filters, and returns the bar that sets these.

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use model::{
     Tenancy,
     catalog::Deregistration,
-    mesh::traffic::{Direction, FailureHistory, Flow, Reason},
+    mesh::{
+        history::{PairHistory, STEPS},
+        traffic::{Direction, FailureHistory, Flow, Reason},
+    },
     peering::{Period, TunnelRole},
 };
 use troubleshoot::{
@@ -214,6 +217,32 @@ fn first_codes(sample: &SampleCluster, row: &StoredPeering, seen: &Flow) -> [Cod
     ]
 }
 
+/// Expects that every page gives `status` to the pair of `seen`.
+fn assert_pages_show(sample: &mut SampleCluster, seen: &Flow, status: Status) {
+    sample.histories = vec![PairHistory {
+        source: seen.key.source.clone().unwrap(),
+        destination: seen.key.destination.clone(),
+        is_http: true,
+        samples: vec![None; STEPS],
+    }];
+    let (start, query) = if seen.key.direction == Direction::Outbound {
+        (OUTBOUND, "source=web&destination=api&destination-peer=ams1")
+    } else {
+        (INBOUND, "source=app&source-peer=ams1&destination=db")
+    };
+    let graph = sample.html("fra1/topology");
+    let own = sample.html(&format!("fra1/call?{query}"));
+    let texts = [
+        call(&sample.html("fra1/overview"), start),
+        call(&graph, start),
+        visible(own.split_once(r#"id="pair-status">"#).unwrap().1),
+    ];
+    for text in &texts {
+        assert!(text.to_uppercase().starts_with(&status.to_string()), "{status}: {text}");
+    }
+    assert!(!texts[1].contains('`'), "{}", texts[1]);
+}
+
 /// Plants each subset of `path`, and expects the code of its first fault in every report.
 fn assert_agreement(path: &[(Fault, Code)], seen: &Flow, build: fn(&[Fault]) -> SampleCluster) {
     let is_caller = seen.key.direction == Direction::Outbound;
@@ -232,6 +261,9 @@ fn assert_agreement(path: &[(Fault, Code)], seen: &Flow, build: fn(&[Fault]) -> 
             sample.flows.insert(proxy.to_owned(), vec![seen.clone()]);
             let found = first_codes(&sample, &row, seen);
             assert!(found.iter().all(|it| *it == codes[0]), "{faults:?}, {owner}: {found:?}");
+            // `doctor` starts from the status in `traffic`.
+            let status = listed(&sample).status;
+            assert_pages_show(&mut sample, seen, status);
         }
     }
 }
@@ -372,12 +404,28 @@ fn overview_and_topology_agree_on_a_fault_after_the_latest_call() {
         let mut sample = caller(&["passing"], faults);
         plant(&mut sample, faults, PEER);
         let seen = Flow { last_call_age: Duration::from_secs(15), ..outbound(Reason::Other, 0) };
-        sample.flows.insert("web-sidecar-proxy".to_owned(), vec![seen]);
-        assert_eq!(topology(&sample, OUTBOUND, false), status);
+        sample.flows.insert("web-sidecar-proxy".to_owned(), vec![seen.clone()]);
+        assert_pages_show(&mut sample, &seen, status);
         for page in ["fra1/overview", "fra1/services/web"] {
             let row = call(&sample.html(page), OUTBOUND);
             assert!(row.to_uppercase().starts_with(&status.to_string()), "{faults:?}: {row}");
         }
+    }
+}
+
+#[test]
+fn deliberate_denials_hide_no_other_fault() {
+    let cases: [(Change, Status); 3] = [
+        (|_| {}, Status::Ok),
+        (stop_second_gateway, Warning),
+        (|it| application(it, "critical"), Broken),
+    ];
+    for (change, status) in cases {
+        let mut sample = cluster(change);
+        sample.write_config_entry(&intention("deny"));
+        let seen = flow(Direction::Inbound, ["ams1/app", "db"], &[(Reason::Denied, 100)]);
+        sample.flows.insert("first".to_owned(), vec![seen.clone()]);
+        assert_pages_show(&mut sample, &seen, status);
     }
 }
 
