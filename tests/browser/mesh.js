@@ -27,7 +27,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   await expect(page.locator('.edge[data-state="Broken"]', { hasText: "Denied" })).isVisible();
   await seedMesh(first);
   await registerInMesh(first, "inventory", { Status: "critical" });
-  await expect(callTo(page, "inventory").getByText("sidecar of inventory on node")).isVisible();
+  await expect(callTo(page, "inventory").locator(".note", { hasText: "sidecar of inventory on node" })).isVisible();
   await seedMesh(first);
   await expect(page.locator(".node", { hasText: "inventory" }).getByText("1 of 1")).isVisible();
   assertNoPageErrors();
@@ -207,7 +207,7 @@ test("a card's link keeps the token, and ACLs hide the rest", async () => {
   const limited = await open();
   await logIn(limited, aclCluster, { token: SecretID });
   await limited.goto(aclCluster.page("services/storefront/topology"));
-  await expect(callTo(limited, "Services hidden by ACLs").getByText("needs service:read")).isVisible();
+  await expect(callTo(limited, "Services hidden by ACLs").locator(".note", { hasText: "needs service:read" })).isVisible();
   assert.doesNotMatch(await limited.content(), /inventory|frontend-service/);
   assert.deepEqual(await findViolations(limited), []);
   assertNoPageErrors();

@@ -109,6 +109,8 @@ test("a peer's page changes its terms, overwrites no other change, and suspends 
   await press("Suspend peering");
   await expect(page.locator("#condition").getByText("is suspended")).isVisible();
   assert.deepEqual(await findViolations(page), []);
+  // An earlier visit to the start page may have cached a survey from before the suspension.
+  await first.waitFor("/v1/operator/doctor?cached", (report) => JSON.stringify(report).includes("is suspended"));
   await page.goto(first.page("services"));
   await expect(page.getByRole("region", { name: "Needs attention" }).getByText("is suspended").first()).isVisible();
   assert.deepEqual(await findViolations(page), []);

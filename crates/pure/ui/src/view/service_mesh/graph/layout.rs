@@ -79,7 +79,8 @@ impl<'a> Layout<'a> {
         nodes: &BTreeMap<&'a str, Option<&'a str>>,
         edges: &BTreeSet<Ends<'a>>,
     ) -> Option<Self> {
-        let graph = layered(nodes, edges);
+        // `dagre` panics if one of its invariants fails. The page must still list the calls.
+        let graph = std::panic::catch_unwind(|| layered(nodes, edges)).ok()?;
         let mut cards = BTreeMap::new();
         for &id in nodes.keys() {
             let node = graph.node(&card_key(id))?;
@@ -256,7 +257,7 @@ fn self_loop(card: Rect) -> Route {
 mod tests {
     use proptest::{collection::btree_set, prelude::*, sample::select};
 
-    use super::*;
+    use super::{super::MAX_EDGES, *};
 
     const IDS: &[&str] = &["a", "b", "c", "d", "e", "f", "p/a", "p/b", "p/c", "q/a", "q/b", "r/a"];
 
@@ -270,7 +271,7 @@ mod tests {
 
         #[test]
         fn every_edge_is_routed_and_a_box_holds_only_its_own_cards(
-            edges in btree_set((select(&IDS[..6]), select(IDS), any::<bool>()), 1..16),
+            edges in btree_set((select(&IDS[..6]), select(IDS), any::<bool>()), 1..=MAX_EDGES),
         ) {
             let edges: BTreeSet<_> =
                 edges.into_iter().map(|(a, b, flip)| if flip { (b, a) } else { (a, b) }).collect();
