@@ -13,6 +13,9 @@ const SUMMARY: &str = "Service discovery and cluster peering, a drop-in consul";
 /// The scripts' programs, and `/bin/kill` for reloads.
 const REQUIREMENTS: [&str; 4] = ["coreutils", "findutils", "/usr/sbin/useradd", "util-linux"];
 
+/// Older versions lack `@system-service`, and before 232 would run the sidecars as root.
+const OLDEST_SYSTEMD: &str = "239";
+
 /// rpm passes the number of versions that remain installed. These lines convert it to dpkg's
 /// arguments.
 const ON_INSTALL: &str = r#"if [ "$1" = 1 ]; then set -- configure; else set -- configure old; fi"#;
@@ -35,6 +38,7 @@ pub(super) fn write(release: &Release, files: &[Member]) -> Result<Vec<u8>, Stri
         .release("1")
         .provides(Dependency::eq("consul", COMPATIBLE_VERSION))
         .conflicts(Dependency::any("consul"))
+        .conflicts(Dependency::less("systemd", OLDEST_SYSTEMD))
         .recommends(Dependency::any("ca-certificates"))
         .recommends(Dependency::any("python3"))
         .post_install_script(scriptlet(ON_INSTALL, "postinst")?)

@@ -233,6 +233,7 @@ chmod +x root/bin/systemctl
 in_root() { rpm --root "$PWD/root" --dbpath /var/lib/rpm "$@"; }
 in_root --checksig new.rpm
 in_root --query --package --requires new.rpm | grep 'glibc >= 2'
+in_root --query --package --conflicts new.rpm | grep -x 'systemd < 239'
 in_root --query --package --recommends new.rpm | grep -x python3
 
 in_root --install --nodeps old.rpm
