@@ -93,6 +93,9 @@ pub struct IntentionDraft {
     pub peer: Str,
     pub source: Str,
     pub destination: Str,
+    /// Selects Allow even if the stored intention denies.
+    #[serde(default)]
+    pub allows: bool,
 }
 
 impl Page {
@@ -136,6 +139,7 @@ impl Page {
                 peer: value("source-peer"),
                 source: value("source"),
                 destination: value("destination"),
+                allows: &*value("action") == "allow",
             }),
             ["kv", rest @ ..] => parse_kv_path(rest),
             ["config", rest @ ..] => {

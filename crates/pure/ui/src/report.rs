@@ -52,6 +52,8 @@ pub enum ReportContent {
     Diagnoses(Vec<Diagnosis>),
     /// The checks could not run, for this reason.
     Failed(String),
+    /// The reader may not run the checks, for this reason.
+    Denied(String),
 }
 
 /// The changes of a partition's membership. An error is the reason why a list is not available.

@@ -172,8 +172,11 @@ pub(super) fn merge_reports(reports: impl Iterator<Item = (report::Code, Report)
 /// Renders all findings into one report, with the worst first, and returns them in that order.
 pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Finding>) {
     let Findings { context, mut conclusive, inconclusive } = found;
-    let caveats = inconclusive.iter().map(|(_, it)| &it.summary).filter(|it| !it.is_empty());
-    let mut caveats: Vec<String> = caveats.cloned().collect();
+    let mut caveats: Vec<_> =
+        inconclusive.iter().filter(|(_, it)| !it.summary.is_empty()).collect();
+    caveats.sort_by_key(|(it, _)| !needs_action(it));
+    let has_warning = caveats.iter().any(|(it, _)| needs_action(it));
+    let mut caveats: Vec<String> = caveats.iter().map(|(_, it)| it.summary.clone()).collect();
     if verdict == Verdict::Impaired {
         conclusive.sort_by_key(|(it, _)| {
             // A suspension is first on every call's path, even if it is only a warning.
@@ -191,7 +194,9 @@ pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Find
         if findings.iter().any(needs_action) {
             healthy.details.clear();
         }
-        caveats.insert(0, healthy.summary);
+        if !has_warning {
+            caveats.insert(0, healthy.summary);
+        }
         caveats.dedup();
         let first = findings.iter().find(|it| needs_action(it));
         let first = first.or_else(|| findings.iter().find(|it| !is_informational(it))).map(code);

@@ -54,7 +54,12 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
     {
         return None;
     }
-    let summary = format!("peering with {}: {}", diagnosis.name, diagnosis.summary);
+    let summary = if diagnosis.verdict == Verdict::Ok && code(worst) == Code::TermsEnding {
+        // This warning names the peer itself.
+        diagnosis.summary.clone()
+    } else {
+        format!("peering with {}: {}", diagnosis.name, diagnosis.summary)
+    };
     let advice = code(worst).advice();
     let evidence = diagnosis.details.iter().filter(|it| **it != advice).cloned();
     let steps: Vec<&Step> =

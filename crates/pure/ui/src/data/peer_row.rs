@@ -2,7 +2,7 @@
 
 use model::{
     PeerName, PeeringState, Str, Timestamp,
-    peering::{Freshness, StoredPeering},
+    peering::{Freshness, PeriodStatus, StoredPeering},
 };
 use serde::{Deserialize, Serialize};
 use troubleshoot::{report::Finding, terms, tunnels};
@@ -40,6 +40,9 @@ pub struct PeerRow {
     /// The worst finding about the peering's terms and tunnels, without its details.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Box<Finding>>,
+    /// The end date that this cluster has set, if it is near.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub near_end: Option<Timestamp>,
 }
 
 impl PeerRow {
@@ -55,6 +58,11 @@ impl PeerRow {
         let tunnel = summary.and_then(|it| tunnels::finding(&peering.name, it, now));
         let conditions = terms::periods(row, now).into_iter().chain(tunnel);
         let condition = conditions.min_by_key(|finding| !finding.is_broken());
+        let near_end = match live.and_then(|it| it.terms.as_ref()).map(|it| it.period().status(now))
+        {
+            Some(PeriodStatus::EndsSoon(end)) => Some(end),
+            _ => None,
+        };
         Self {
             name: peering.name.clone(),
             id: peering.id.clone(),
@@ -74,6 +82,7 @@ impl PeerRow {
             exported: count(&status.exported_services),
             condition: condition
                 .map(|it| Box::new(Finding::new(it.code, it.summary).with_status(it.status))),
+            near_end,
         }
     }
 

@@ -50,10 +50,12 @@ impl IntentionDraft {
     /// Returns `separator` followed by the query string that prefills the intention form, or an
     /// empty string if the draft is empty.
     pub(crate) fn query(&self, separator: &str) -> String {
+        let action: model::Str = if self.allows { "allow" } else { "" }.into();
         let fields = [
             ("source-peer", &self.peer),
             ("source", &self.source),
             ("destination", &self.destination),
+            ("action", &action),
         ];
         let non_empty = fields.iter().filter(|(_, value)| !value.is_empty());
         let pairs: Vec<String> = non_empty

@@ -1,7 +1,10 @@
 //! The record of changes, newest first.
 
 use askama::Template;
-use model::change::{Change, NOT_RECORDING, ObjectKind, RecentChanges};
+use model::{
+    Timestamp,
+    change::{Change, NOT_RECORDING, ObjectKind, RecentChanges},
+};
 
 use super::{ICONS, bar::FilterBar, footer::ListFooter};
 use crate::{
@@ -30,6 +33,7 @@ struct Row<'a> {
     id: String,
     change: &'a Change,
     age: Age,
+    time: String,
 }
 
 impl<'a> View<'a> {
@@ -42,7 +46,8 @@ impl<'a> View<'a> {
         found.retain(|change| list.matches_status(change.kind.as_str()));
         let footer = ListFooter::paginate(context, &mut found);
         let evicted = record.evicted_until.iter().filter(|(kind, _)| list.matches_status(kind));
-        let evicted: Vec<_> = evicted.map(|(kind, time)| format!("{kind} up to {time}")).collect();
+        let evicted: Vec<_> =
+            evicted.map(|(kind, time)| format!("{kind} up to {}", format_time(*time))).collect();
         let (flag, query) = known_kind(&list.status)
             .map(|kind| (format!(" -kind {kind}"), format!("?kind={kind}")))
             .unwrap_or_default();
@@ -68,8 +73,14 @@ impl<'a> Row<'a> {
         // One command can change several objects.
         let (index, object) = (change.index.to_string(), change.object());
         let id = url::element_id("c", &[index.as_str(), object.as_str(), change.action.as_str()]);
-        Self { id, change, age: context.ago(&change.time) }
+        Self { id, change, age: context.ago(&change.time), time: format_time(change.time) }
     }
+}
+
+/// Formats a time as `2027-01-07 00:00:00 UTC`.
+fn format_time(time: Timestamp) -> String {
+    let text = time.to_string();
+    format!("{} UTC", text.get(..19).unwrap_or(&text).replace('T', " "))
 }
 
 fn known_kind(name: &str) -> Option<&'static str> {

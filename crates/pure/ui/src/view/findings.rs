@@ -27,6 +27,7 @@ const MAX_LISTED_FINDINGS: usize = 50;
 const MAX_LISTED_PEERINGS: usize = 5;
 /// Maximum number of findings above the list of services.
 const MAX_BRIEF_FINDINGS: usize = 3;
+const END_EFFECT: &str = "Calls stop when the peering ends.";
 
 /// A conclusion, followed by the findings that lead to it.
 #[derive(Clone, Debug, Template)]
@@ -217,8 +218,12 @@ impl FindingRow {
             instruction: prose(context, &instruction).filter(|_| index == 0),
             command: command.clone(),
         };
-        let steps: Vec<_> = remedy.commands().iter().enumerate().map(step).collect();
+        let mut steps: Vec<_> = remedy.commands().iter().enumerate().map(step).collect();
         let mut advice = finding.advice().unwrap_or_default();
+        if is_here && let button @ Some(_) = near_end_button(context, finding) {
+            END_EFFECT.clone_into(&mut advice);
+            steps.push(RemedyStep { button, ..RemedyStep::default() });
+        }
         if steps.is_empty() && !is_here && (finding.is_broken() || !advice.is_empty()) {
             advice = format!("Act {}. {advice}", remedy.place());
         }
@@ -276,6 +281,17 @@ pub(super) fn end_date_button(context: &RenderContext<'_>) -> Option<RemedyButto
     }
 }
 
+/// Returns the button for a near end date that this cluster has set. A finding has no field for its
+/// peer, so it is compared with the condition of each peer.
+fn near_end_button(context: &RenderContext<'_>, finding: &Finding) -> Option<RemedyButton> {
+    if finding.code != Code::TermsEnding {
+        return None;
+    }
+    let is_same = |own: &Finding| finding.summary.starts_with(&own.summary);
+    let peer = context.data.peers.iter().find(|it| it.condition.as_deref().is_some_and(is_same))?;
+    RemedyButton::for_peering(context, PeeringVerb::EndAt(peer.near_end?), &peer.name)
+}
+
 /// Describes the newest scheduled backup. Returns nothing if no server has responded.
 fn last_backup(servers: &[ServerSummary]) -> String {
     let backups = servers.iter().filter_map(|it| Some((it.backup_age_seconds?, &it.name)));
@@ -331,7 +347,7 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> FindingR
         if diagnosis.findings.iter().any(|it| peerings::code(it) == Code::TermsEnding)
             && let button @ Some(_) = end_date_button(context)
         {
-            let purpose = prose(context, "Calls stop when the peering ends.");
+            let purpose = prose(context, END_EFFECT);
             steps.push(RemedyStep { purpose, button, ..RemedyStep::default() });
             stated.push(&advice);
         }

@@ -108,8 +108,8 @@ impl<'a> View<'a> {
                 && rule.destination.matches(&draft.destination)
         });
         let action = match edited.map(|rule| rule.effect) {
-            None | Some(Effect::Allow) => "allow",
-            Some(Effect::Deny) => "deny",
+            Some(Effect::Deny) if !draft.allows => "deny",
+            None | Some(Effect::Allow | Effect::Deny) => "allow",
             Some(Effect::L7) => "l7",
         };
         let permissions = edited.map(|rule| rule.permissions.as_slice()).unwrap_or_default();
@@ -176,6 +176,7 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
             peer: peer.into(),
             source: source.into(),
             destination: rule.destination.clone().into(),
+            allows: false,
         };
         menu = menu.with_edit_link("Edit", href("intentions") + &draft.query("?"));
     }

@@ -92,7 +92,13 @@ fn render(context: &RenderContext<'_>, report: &Report) -> String {
             HostTables::new(context, hosts, report.checked_at).to_string()
         }
         ReportContent::Diagnoses(all) => FindingList::peerings(context, all).to_string(),
-        ReportContent::Failed(reason) => FindingList::failed(reason).to_string(),
+        ReportContent::Denied(_) if is_start_page(context) => {
+            let text = "Not checked: access is denied. The Overview gives the reason.";
+            format!(r#"<p class="verdict"><span class="soft">{text}</span></p>"#)
+        }
+        ReportContent::Failed(reason) | ReportContent::Denied(reason) => {
+            FindingList::failed(reason).to_string()
+        }
     }
 }
 

@@ -260,7 +260,12 @@ impl<'a> View<'a> {
         let allowed = AllowedCallers::new(self.context, export);
         match (&self.peer.group, &export.callers) {
             (Some(group), Some(callers)) if export.is_in_mesh && !callers.inherited.is_empty() => {
-                format!("{allowed} ({} decides {})", group.name, callers.inherited.join(", "))
+                if callers.inherited.len() == callers.rules.len() {
+                    format!("{allowed} (from {})", group.name)
+                } else {
+                    let names = callers.inherited.join(", ");
+                    format!("{allowed} (intentions from {}: {names})", group.name)
+                }
             }
             _ => allowed.to_string(),
         }

@@ -64,6 +64,7 @@ impl RemedyButton {
                     peer: source.peer.into(),
                     source: FullName::in_namespace(namespace, source.name).to_string().into(),
                     destination: destination.name.into(),
+                    allows: true,
                 };
                 let href = context.href("intentions") + &draft.query("?");
                 is_offered.then(|| Self::link("Allow this call…", href))

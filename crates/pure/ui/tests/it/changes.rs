@@ -65,8 +65,8 @@ fn names_the_token_and_the_discarded_changes() {
     record.changes[0].accessor = TOKEN_ACCESSOR_ID.into();
     record.evicted_until.insert("host".into(), Timestamp::from_millis(1_000));
     let html = data.html(&shell());
-    assert!(rows(&html)[0].ends_with(&format!("2026-12-18T10:41:07Z {TOKEN_ACCESSOR_ID}")));
-    assert!(html.contains("discarded: host up to 1970-01-01T00:00:01Z."), "{html}");
+    assert!(rows(&html)[0].ends_with(&format!("2026-12-18 10:41:07 UTC {TOKEN_ACCESSOR_ID}")));
+    assert!(html.contains("discarded: host up to 1970-01-01 00:00:01 UTC."), "{html}");
 }
 
 #[test]

@@ -319,7 +319,8 @@ fn remedy_has_a_button_only_in_this_cluster_and_with_permission() {
     let peering = |verb| Command::Peering { verb, scope, name: "ams1" };
     let [source, destination] = ["peer:ams1/web", "stock"].map(|it| FullName::parse(it).unwrap());
     let allow = Command::Allow { source, destination };
-    let intention = "intentions?source-peer=ams1&#38;source=web&#38;destination=stock";
+    let intention =
+        "intentions?source-peer=ams1&#38;source=web&#38;destination=stock&#38;action=allow";
     let manage = r#"peering = "write""#;
     for (command, rules, path) in [
         (RESUME, manage, "peers/ams1#terms-summary"),

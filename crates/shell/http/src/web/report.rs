@@ -28,7 +28,13 @@ pub(super) async fn run(
     Report {
         kind,
         checked_at: api.agent().cluster().now(),
-        content: content.unwrap_or_else(|error| ReportContent::Failed(error.text)),
+        content: content.unwrap_or_else(|error| {
+            if error.status == 403 {
+                ReportContent::Denied(error.text)
+            } else {
+                ReportContent::Failed(error.text)
+            }
+        }),
     }
 }
 

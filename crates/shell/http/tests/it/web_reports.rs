@@ -34,6 +34,9 @@ async fn reports_need_the_permissions_of_their_endpoints() {
         assert!(allowed.contains(&format!("report-{kind}-age")), "{allowed}");
         assert!(!allowed.contains("could not run"), "{allowed}");
     }
+    let start =
+        acl.call_as(secret, "GET", "/ui/dc1/services?report=doctor", &Value::Null).await.body;
+    assert!(start.contains("Not checked: access") && !start.contains("could not run"), "{start}");
     acl.cluster.agent.shutdown().await;
 }
 

@@ -270,7 +270,7 @@ fn end_dates_of_both_sides_are_reported() {
     fixture.leader.peer_period = Period::default();
     fixture.set_terms("cluster-a", json!({"EndsAt": Timestamp::from_millis(NOW_MS + DAY_MS)}));
     let summary = fixture.connected("cluster-a").summary;
-    assert!(summary.contains("the peering with cluster-a ends at 2026-12-19"), "{summary}");
+    assert!(summary.starts_with("the peering with cluster-a ends at 2026-12-19"), "{summary}");
 }
 
 #[test]

@@ -450,6 +450,11 @@ fn peer_page_gives_its_end_date_once() {
     for part in [&end.to_string()[..10], "UTC, in 9 days", "ends in 9 days", "Change end date"] {
         assert_eq!(text.matches(part).count(), 1, "{part}: {text}");
     }
+    let content =
+        ReportContent::Findings(vec![peerings::finding(&diagnose(&sample, &row, false)).unwrap()]);
+    let report = Report { kind: ReportKind::Doctor, checked_at: sample.now(), content };
+    let text = visible(&sample.data("fra1/overview").html_with_report(&shell(), Some(&report)));
+    assert!(text.contains("Change end date"), "{text}");
 }
 
 #[test]
