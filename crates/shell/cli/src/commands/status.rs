@@ -36,7 +36,7 @@ const ABOUT: &[&str] = &[
     "$ consul status",
     "Without an agent, a leader or a permission, the command shows the parts that it can read, and \
      says why the others are missing.",
-    "The exit code is that of `consul doctor`: 0 with at most warnings, 1 if something is broken, \
+    "The exit code is 0 with at most warnings, 1 if a finding or a peer is broken, \
      2 if the diagnosis could not be run, and 3 if something could not be checked.",
 ];
 

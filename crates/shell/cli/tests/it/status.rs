@@ -35,7 +35,9 @@ fn status(changes: &[(&str, Value)]) -> (String, Value) {
     let runner = CliRunner::against(&MockServer::start(responses.collect()));
     let text = runner.consul(&["status"]);
     let json = runner.consul(&["cluster", "status", "-format=json"]);
-    assert_eq!([text.exit, json.exit], [runner.consul(&["doctor"]).exit; 2], "{text:?}");
+    let has_broken_peer = text.stdout.contains("Peers     1 BROKEN");
+    let exit = if has_broken_peer { 1 } else { runner.consul(&["doctor"]).exit };
+    assert_eq!([text.exit, json.exit], [exit; 2], "{text:?}");
     let json: Value = serde_json::from_str(&json.stdout).unwrap();
     let verdict = format!("\n{}: ", json["Status"].as_str().unwrap().to_uppercase());
     assert!(text.stdout.contains(&verdict) && text.stdout.lines().count() <= 40, "{text:?}");
@@ -56,7 +58,7 @@ fn is_not_ok_over_a_failing_or_unchecked_part() {
         (SERVICES, json!([{"Name": "db", "ChecksCritical": 1}]), "db  critical"),
         (SERVICES, json!([{"Name": "db\nOK: "}]), "1 unchecked"),
         (SERVICES, json!(500), "Services  not listed"),
-        (PEERS, json!([peer("west", "BROKEN")]), "west  BROKEN"),
+        (PEERS, json!([peer("west", "BROKEN")]), "west  BROKEN  summary\n\nBROKEN: see the peers"),
         (PEERS, json!(403), "service:read and node:read\n  west  UNKNOWN  ACTIVE"),
         (DOCTOR, json!(403), "web  passing"),
         (DOCTOR, json!({"Status": "warning", "Leader": "s1"}), "the diagnosis is incomplete"),

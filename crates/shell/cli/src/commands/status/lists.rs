@@ -84,6 +84,10 @@ impl List {
         self.incomplete.is_none() && self.items.as_ref().is_some_and(Vec::is_empty)
     }
 
+    pub(super) fn has_broken_row(&self) -> bool {
+        self.items.iter().flatten().any(|row| row.status == Status::Broken)
+    }
+
     pub(super) fn needs_attention(&self) -> bool {
         self.has_failed || self.items.iter().flatten().any(|row| row.status != Status::Ok)
     }

@@ -33,10 +33,12 @@ pub(super) struct Overview {
 }
 
 impl Overview {
-    /// Returns the status of the diagnosis, but a warning instead of `Ok` if a list shows a
-    /// problem. Both have the same exit code.
+    /// Returns the status of the diagnosis, unless a list shows something worse. The peers are
+    /// read later, and also predict the failure of calls that nobody has made yet.
     pub(super) fn evaluate(&self) -> Status {
-        if self.services.needs_attention() || self.peers.needs_attention() {
+        if self.peers.has_broken_row() {
+            Status::Broken
+        } else if self.services.needs_attention() || self.peers.needs_attention() {
             self.cluster.status.worse(Status::Warning)
         } else {
             self.cluster.status
@@ -103,6 +105,9 @@ impl Overview {
                 "no problems found, but ACLs may hide services or peers".to_owned()
             }
             (Status::Ok, 0) => "no problems found".to_owned(),
+            (Status::Broken, _) if self.cluster.status != Status::Broken => {
+                "see the peers above".to_owned()
+            }
             (Status::Warning, 0) if self.cluster.status == Status::Ok => {
                 "no findings, but see the services and peers above".to_owned()
             }
