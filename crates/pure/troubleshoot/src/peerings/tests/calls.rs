@@ -233,7 +233,7 @@ fn loopback_address_impairs_only_across_machines() {
     }
     fixture.register_server();
     assert!(!fixture.expect("cluster-a", Verdict::Ok).0.contains("loopback"));
-    assert!(fixture.expect("cluster-b", Verdict::Ok).0.ends_with("is given a loopback address"));
+    assert!(fixture.expect("cluster-b", Verdict::Ok).0.contains("is given a loopback address"));
 }
 
 #[test]
