@@ -129,8 +129,11 @@ fn verify_stopped_client_is_reported(setup: &QuickStart) {
     agent.wait_ready();
     server.eventually("consul doctor -format=json", r#""Left":[]"#);
     agent.interrupt();
-    // The only instance of an exported service was on that node.
-    server.eventually("! consul doctor", "agent east-4 does not respond to gossip");
+    // The only instance of an exported service was on that node. For two minutes its agent may be
+    // restarting, so the exit code depends on how recently a call has failed.
+    for finding in ["agent east-4 does not respond to gossip", "has no healthy instance"] {
+        server.eventually("consul doctor || true", finding);
+    }
 }
 
 fn verify_trace(setup: &QuickStart) {

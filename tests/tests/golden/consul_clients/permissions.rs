@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::comparison::Comparison;
+use super::comparison::{Comparison, Side};
 use crate::servers::MANAGEMENT_TOKEN;
 
 const TABLE: &str = include_str!("../../../../crates/shell/http/tests/data/rights.txt");
@@ -25,6 +25,9 @@ pub(super) fn run(comparison: &mut Comparison) {
         if SKIPPED.iter().any(|path| row[0].contains(path)) {
             continue;
         }
+        if row[0] == "GET /v1/agent/services" {
+            comparison.sides.iter().for_each(wait_for_virtual_ip);
+        }
         let setup = row.iter().find_map(|line| line.strip_prefix("    first: "));
         // A row without outcomes creates test data.
         let mut tokens = if row.len() == 1 { &tokens[..1] } else { &tokens[..] }.to_vec();
@@ -33,6 +36,14 @@ pub(super) fn run(comparison: &mut Comparison) {
         }
         comparison.run_line("acl", row[0], &tokens, setup);
     }
+}
+
+/// An agent learns a sidecar's virtual IP only in a full sync, which a new default token starts.
+fn wait_for_virtual_ip(side: &Side) {
+    for token in [MANAGEMENT_TOKEN, ""] {
+        side.prepare(&format!("PUT /v1/agent/token/default {}", json!({"Token": token})));
+    }
+    side.wait_for("/v1/agent/services", "consul-virtual");
 }
 
 /// Creates the same tokens on both sides, and returns their names and secrets.
