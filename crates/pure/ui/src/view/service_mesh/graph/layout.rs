@@ -1,7 +1,7 @@
 //! Positions the cards, boxes and edges of a graph, from left to right.
 //!
 //! `dagre` assigns the layers, breaks cycles, reduces crossings and keeps other cards out of a box.
-//! Of the layout crates, only it has nested graphs, which `layout-rs` and `rust-sugiyama` lack.
+//! Peer boxes need compound graphs, which `layout-rs` and `rust-sugiyama` do not support.
 //! This module adds space for the headings of the boxes, and turns each route into a curve that
 //! bends only between columns, so that it crosses no card. Lengths are in CSS pixels.
 
