@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -27,6 +27,12 @@ const MAX_BYTES: usize = 8 << 20;
 /// Minimum time between two inquiries to one peer. Traces need the rest of the peer's rate limit.
 const TICK: Duration = Duration::from_millis(250);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval while the diagnosis that fetched the reply is running. Both its duration and the
+/// rate of refreshes grow with the number of peers, so refreshes would make its cost quadratic.
+const HELD_REFRESH_INTERVAL: Duration = Duration::from_secs(8);
+/// Maximum age of a reply that a diagnosis reuses. Reuse keeps a polled diagnosis from using up the
+/// peer's rate limit, which traces need too.
+const MAX_REUSED_AGE: Duration = Duration::from_secs(2);
 /// Time for which an inquiry is repeated after a read. A live page reads every 5 s.
 const WANTED_FOR: Duration = Duration::from_secs(12);
 const MAX_AGE: Duration = Duration::from_secs(30);
@@ -34,14 +40,30 @@ const MAX_AGE: Duration = Duration::from_secs(30);
 /// A peering's ID and an encoded inquiry.
 type Key = (Str, Vec<u8>);
 
+/// Keeps the replies that a diagnosis has fetched in the cache, until it is dropped.
+#[derive(Debug, Default)]
+pub(super) struct Hold(Arc<()>);
+
 #[derive(Debug)]
 struct Entry {
     read_at: Instant,
     asked_at: Option<Instant>,
     reply: Option<(Instant, Arc<[u8]>)>,
+    /// The [`Hold`] of the last diagnosis that needed the reply.
+    hold: Weak<()>,
 }
 
 impl Entry {
+    fn is_held(&self) -> bool {
+        self.hold.strong_count() > 0
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        let can_wait = self.is_held() && self.reply.is_some();
+        let interval = if can_wait { HELD_REFRESH_INTERVAL } else { REFRESH_INTERVAL };
+        self.asked_at.is_none_or(|at| now >= at + interval)
+    }
+
     fn reply_bytes(&self) -> usize {
         self.reply.as_ref().map_or(0, |(_, reply)| reply.len())
     }
@@ -57,30 +79,44 @@ pub(crate) struct ReplyCache {
 
 impl ReplyCache {
     pub(crate) fn get(&self, id: &Str, inquiry: &[u8]) -> Option<Arc<[u8]>> {
-        self.get_within(id, inquiry, MAX_AGE)
+        let key = (id.clone(), inquiry.to_vec());
+        let (at, reply) = self.with_wanted(&key, |entry| entry.reply.clone()).flatten()?;
+        let age = rt::now().saturating_duration_since(at);
+        if age >= MAX_AGE {
+            return None;
+        }
+        Some(Facts::from_reply(&reply)?.aged(age).to_reply().into())
     }
 
-    pub(super) fn get_within(
-        &self,
-        id: &Str,
-        inquiry: &[u8],
-        max_age: Duration,
-    ) -> Option<Arc<[u8]>> {
+    /// Returns `true` if the diagnosis must send the inquiry and [record](Self::record) the result.
+    /// The cache then does not send it too. A full cache could not keep the reply.
+    pub(super) fn reserve(&self, key: &Key, hold: &Hold) -> bool {
         let now = rt::now();
-        let key = (id.clone(), inquiry.to_vec());
+        let reserve = |entry: &mut Entry| {
+            entry.hold = Arc::downgrade(&hold.0);
+            let is_old = entry.reply.as_ref().is_none_or(|(at, _)| now >= *at + MAX_REUSED_AGE);
+            if is_old {
+                entry.asked_at = Some(now);
+            }
+            is_old
+        };
+        self.with_wanted(key, reserve).unwrap_or(false)
+    }
+
+    /// Marks an inquiry as wanted. Returns `None` if it is invalid or the cache is full.
+    fn with_wanted<T>(&self, key: &Key, visit: impl FnOnce(&mut Entry) -> T) -> Option<T> {
+        let now = rt::now();
         let mut entries = self.entries.lock();
-        if let Some(entry) = entries.get_mut(&key) {
+        if let Some(entry) = entries.get_mut(key) {
             entry.read_at = now;
-            let (at, reply) = entry.reply.clone().filter(|(at, _)| now < *at + max_age)?;
-            drop(entries);
-            let facts = Facts::from_reply(&reply)?.aged(now.saturating_duration_since(at));
-            return Some(facts.to_reply().into());
+            return Some(visit(entry));
         }
-        if entries.len() < MAX_ENTRIES && Inquiry::decode(inquiry).is_some() {
-            entries.insert(key, Entry { read_at: now, asked_at: None, reply: None });
-            self.added.notify_one();
+        if entries.len() >= MAX_ENTRIES || Inquiry::decode(&key.1).is_none() {
+            return None;
         }
-        None
+        self.added.notify_one();
+        let entry = Entry { read_at: now, asked_at: None, reply: None, hold: Weak::new() };
+        Some(visit(entries.entry(key.clone()).or_insert(entry)))
     }
 
     /// Returns `true` if the reply differs from the previous one.
@@ -110,10 +146,9 @@ impl ReplyCache {
     fn take_due(&self) -> Vec<Key> {
         let now = rt::now();
         let mut entries = self.entries.lock();
-        entries.retain(|_, entry| now < entry.read_at + WANTED_FOR);
+        entries.retain(|_, entry| entry.is_held() || now < entry.read_at + WANTED_FOR);
         self.bytes.store(entries.values().map(Entry::reply_bytes).sum(), Relaxed);
-        let is_due = |entry: &Entry| entry.asked_at.is_none_or(|at| now >= at + REFRESH_INTERVAL);
-        let mut due: Vec<_> = entries.iter_mut().filter(|(_, entry)| is_due(entry)).collect();
+        let mut due: Vec<_> = entries.iter_mut().filter(|(_, entry)| entry.is_due(now)).collect();
         due.sort_by_key(|(key, entry)| (key.0.clone(), entry.asked_at));
         due.dedup_by_key(|(key, _)| key.0.clone());
         for (_, entry) in &mut due {
@@ -164,6 +199,27 @@ mod tests {
         use crate::test_recordings::check_method;
 
         check_method::<(Str, Inquiry), Result<Facts, Unchecked>>(INQUIRE_METHOD);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn running_diagnosis_keeps_its_replies_and_defers_their_refresh() {
+        let cache = ReplyCache::default();
+        let name = QualifiedName::in_default_namespace("api");
+        let inquiry = Inquiry { source: name.clone(), destination: name, is_passive: true };
+        let key: Key = ("id".into(), inquiry.encode());
+        let hold = Hold::default();
+        assert!(cache.reserve(&key, &hold));
+        assert!(cache.take_due().is_empty());
+        cache.record(&key, Ok(Facts::default()));
+        assert!(!cache.reserve(&key, &hold));
+        tokio::time::advance(REFRESH_INTERVAL).await;
+        assert!(cache.take_due().is_empty());
+        tokio::time::advance(WANTED_FOR).await;
+        assert_eq!(cache.take_due().len(), 1);
+        assert!(cache.get(&key.0, &key.1).is_some());
+        drop(hold);
+        tokio::time::advance(REFRESH_INTERVAL).await;
+        assert_eq!(cache.take_due(), [key]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -39,6 +39,7 @@ use crate::{
         gateways,
         probe::{dial_now, is_responsive, probe_addresses},
         reachability::dial_imports,
+        reply_cache::Hold,
     },
 };
 
@@ -46,9 +47,6 @@ use crate::{
 const MAX_IMPORT_DIALS: usize = 512;
 /// Maximum number of sets of exports that one request has the mesh gateways dial at a time.
 const MAX_EXPORT_DIALS: usize = 4;
-/// Maximum age of a peer's reply that a diagnosis reuses. Reuse keeps a polled diagnosis from using
-/// up the peer's rate limit, which traces need too.
-const MAX_REPLY_AGE: Duration = Duration::from_secs(2);
 
 /// A request to diagnose peerings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -255,7 +253,9 @@ async fn diagnose_all(
     let options = peerings.replica.options();
     let leader = peerings.leader_view();
     let partition = &params.partition;
+    let hold = Hold::default();
     let probes = Probes {
+        hold: &hold,
         peerings,
         params,
         deadline: params.time_limit_ms.map(|it| rt::now() + Duration::from_millis(it.into())),
@@ -323,6 +323,7 @@ type SharedResult = Arc<AsyncMutex<Option<Reachability>>>;
 
 /// The state that the probes of one request share.
 struct Probes<'a> {
+    hold: &'a Hold,
     peerings: &'a PeeringManager,
     params: &'a DiagnosePeerings,
     deadline: Option<Instant>,
@@ -354,7 +355,7 @@ impl Probes<'_> {
             ConnectionProbe::Responsive => {
                 join3(
                     dial_imports(&peerings.replica, &self.overview, &self.import_permits, row),
-                    ask_peer(peerings, &self.overview, row),
+                    ask_peer(peerings, &self.overview, self.hold, row),
                     self.dial_exports(row),
                 )
                 .await
@@ -402,11 +403,16 @@ impl Probes<'_> {
 }
 
 /// Updates the cached replies that the diagnosis reads.
-async fn ask_peer(peerings: &PeeringManager, overview: &Overview, row: &StoredPeering) {
+async fn ask_peer(
+    peerings: &PeeringManager,
+    overview: &Overview,
+    hold: &Hold,
+    row: &StoredPeering,
+) {
     let all = inquiries(overview, &row.peering);
     join_all(all.into_iter().map(|inquiry| async move {
         let key = (row.peering.id.clone(), inquiry.encode());
-        if peerings.replies.get_within(&key.0, &key.1, MAX_REPLY_AGE).is_none() {
+        if peerings.replies.reserve(&key, hold) {
             peerings.replies.record(&key, peerings.inquire(key.clone()).await);
         }
     }))
