@@ -30,11 +30,30 @@ pub async fn probe<S: AsyncRead + AsyncWrite + Unpin>(
     client_hello: &[u8],
     step_timeout: Duration,
 ) -> Reaction {
-    let mut socket = match timeout(step_timeout, connecting).await {
-        Ok(Ok(socket)) => socket,
-        Ok(Err(error)) => return Reaction::ConnectFailed(error),
-        Err(_) => return Reaction::ConnectTimedOut,
-    };
+    match connect(Box::pin(connecting), step_timeout).await {
+        Ok(socket) => send_hello(socket, client_hello, step_timeout).await,
+        Err(reaction) => reaction,
+    }
+}
+
+/// Runs the first step of [`probe`].
+///
+/// # Errors
+/// Fails with the endpoint's reaction if no connection is made.
+pub async fn connect<S>(
+    connecting: impl Future<Output = io::Result<S>>,
+    step_timeout: Duration,
+) -> Result<S, Reaction> {
+    let result = timeout(step_timeout, connecting).await.map_err(|_| Reaction::ConnectTimedOut)?;
+    result.map_err(Reaction::ConnectFailed)
+}
+
+/// Runs the second step of [`probe`].
+pub async fn send_hello<S: AsyncRead + AsyncWrite + Unpin>(
+    mut socket: S,
+    client_hello: &[u8],
+    step_timeout: Duration,
+) -> Reaction {
     let exchange = async {
         socket.write_all(client_hello).await?;
         socket.read_u8().await

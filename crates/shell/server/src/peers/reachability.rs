@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use connector::tls_probe::{Reaction, probe};
+use connector::tls_probe::{self, Reaction};
 use futures_util::{FutureExt, StreamExt, stream};
 use model::peering::StoredPeering;
 use raft::rt::{self, channel::Semaphore};
@@ -48,9 +48,19 @@ pub(super) async fn dial_imports(
 }
 
 async fn connect(dial: &PeerDial, endpoint: &ImportedEndpoint) -> DialOutcome {
-    let Ok(hello) = pki::client_hello(&endpoint.server_name) else { return DialOutcome::Skipped };
+    let connecting = dial.probe(&endpoint.host, endpoint.port);
+    let reaction = match tls_probe::connect(connecting, STEP_TIMEOUT).await {
+        // Generating the key shares costs more than a failed connection, so it comes second.
+        Ok(socket) => {
+            let Ok(hello) = pki::client_hello(&endpoint.server_name) else {
+                return DialOutcome::Skipped;
+            };
+            tls_probe::send_hello(socket, &hello, STEP_TIMEOUT).await
+        }
+        Err(reaction) => reaction,
+    };
     let has_sni = matches!(pki::sni(&endpoint.server_name), ServerName::DnsName(_));
-    match probe(dial.probe(&endpoint.host, endpoint.port), &hello, STEP_TIMEOUT).await {
+    match reaction {
         Reaction::ConnectFailed(error) if error.kind() == ErrorKind::Unsupported => {
             DialOutcome::Skipped
         }
