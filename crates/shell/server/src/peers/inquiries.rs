@@ -101,6 +101,11 @@ impl InquiryDriver {
         }
     }
 
+    /// Returns a limited number of the events that need no waiting.
+    pub(super) fn ready(&mut self) -> impl Iterator<Item = Event> {
+        std::iter::from_fn(move || self.next().now_or_never()).take(MAX_OPEN_INQUIRIES - 1)
+    }
+
     pub(super) fn drain(&mut self, link: &mut Link) {
         while let Some(effect) = link.poll_inquiry() {
             match effect {

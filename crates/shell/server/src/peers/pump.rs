@@ -204,7 +204,12 @@ impl Pump {
                     }
                     Some(Control::Replaced) | None => return StreamEnd::Replaced,
                 },
-                event = inquiries.next() => event,
+                event = inquiries.next() => {
+                    // A diagnosis sends several at once, and they can share one flush.
+                    self.handle(event);
+                    inquiries.ready().for_each(|event| self.handle(event));
+                    continue;
+                }
                 Ok(()) = health.changed() => continue,
                 () = sleep_until(timeout) => Event::Timer,
                 () = wait_for_capacity(self.outbound.as_ref()), if blocked => continue,
