@@ -47,6 +47,7 @@ impl<K: Ord, V: Clone> Cache<K, V> {
 /// Valid for one version of the store.
 #[derive(Debug)]
 pub struct Overview {
+    store_index: u64,
     partition: Str,
     pub(super) flows: PairFlows,
     pub(super) shared_cas: SharedCas,
@@ -71,6 +72,28 @@ pub struct Overview {
 
 impl Overview {
     pub fn read(store: &Store, leader: &dyn LeaderView, partition: &Str, datacenter: &Str) -> Self {
+        let links = imports::upstreams(&Reader::new(store), partition, datacenter);
+        let upstreams = by_peer(links, |link| link.destination.peer.folded());
+        Self::with_upstreams(store, leader, partition, datacenter, upstreams)
+    }
+
+    /// Reads the facts again. The upstreams cost the most, and depend only on the store.
+    #[must_use]
+    pub fn refreshed(self, store: &Store, leader: &dyn LeaderView, datacenter: &Str) -> Self {
+        if store.index() == self.store_index {
+            Self::with_upstreams(store, leader, &self.partition, datacenter, self.upstreams)
+        } else {
+            Self::read(store, leader, &self.partition, datacenter)
+        }
+    }
+
+    fn with_upstreams(
+        store: &Store,
+        leader: &dyn LeaderView,
+        partition: &Str,
+        datacenter: &Str,
+        upstreams: ByPeer<Link>,
+    ) -> Self {
         let reader = &Reader::new(store);
         let flows = PairFlows::read(reader, leader, partition, datacenter);
         let mut pairs = ByPeer::<Pair>::new();
@@ -109,8 +132,8 @@ impl Overview {
                 exports.entry(peer).or_default().push(name.clone());
             }
         }
-        let upstreams = imports::upstreams(reader, partition, datacenter);
         Self {
+            store_index: store.index(),
             partition: partition.clone(),
             flows,
             shared_cas: SharedCas::read(reader, partition),
@@ -118,7 +141,7 @@ impl Overview {
             unused_groups,
             sidecars,
             direct_callers,
-            upstreams: by_peer(upstreams, |link| link.destination.peer.folded()),
+            upstreams,
             pairs,
             unreported,
             exports,

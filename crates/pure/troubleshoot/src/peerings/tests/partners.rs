@@ -274,6 +274,18 @@ fn end_dates_of_both_sides_are_reported() {
 }
 
 #[test]
+fn refreshed_overview_has_the_current_upstreams() {
+    let mut fixture = Fixture::upgraded();
+    let mut overview = fixture.overview();
+    assert!(overview.upstreams(&"cluster-a".into()).is_empty());
+    fixture.add_caller_of("cluster-a");
+    for state in ["changed", "unchanged"] {
+        overview = overview.refreshed(&fixture.store, &fixture.leader, &"dc2".into());
+        assert!(!overview.upstreams(&"cluster-a".into()).is_empty(), "{state}");
+    }
+}
+
+#[test]
 fn upstream_outside_the_allow_list_is_not_blamed_on_the_exporter() {
     let mut fixture = Fixture::upgraded();
     fixture.add_caller_of("cluster-a");

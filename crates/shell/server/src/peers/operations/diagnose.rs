@@ -274,11 +274,10 @@ async fn diagnose_all(
         pending.push(probes.run(row));
     }
     let results = join_all(pending).await;
-    drop(probes);
 
     // Read again, because the probes may have taken many seconds.
     let store = peerings.replica.store();
-    let overview = Overview::read(&store, &*leader, partition, &options.datacenter);
+    let overview = probes.overview.refreshed(&store, &*leader, &options.datacenter);
     let addresses = peering_address_lister(options)(&store);
     let address_problems = reachability_warnings(options, &store, &addresses);
     let mut consul_agents = consul_agents(peerings);
