@@ -3,7 +3,7 @@
 mod service;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map},
     sync::Arc,
 };
 
@@ -253,7 +253,13 @@ pub(crate) fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
     let mut pairs: BTreeMap<(ServiceRef, ServiceRef), Link> = BTreeMap::new();
     for link in links {
         let pair = (link.source.key(), link.destination.key());
-        let first = pairs.entry(pair).or_insert_with(|| link.clone());
+        let first = match pairs.entry(pair) {
+            btree_map::Entry::Occupied(entry) => entry.into_mut(),
+            btree_map::Entry::Vacant(entry) => {
+                entry.insert(link);
+                continue;
+            }
+        };
         if link.mode == MeshGatewayMode::Local {
             first.mode = link.mode;
         }
