@@ -177,6 +177,23 @@ fn clean_exit_is_broken_once_the_application_has_outlasted_it() {
 }
 
 #[test]
+fn stopped_agent_fails_the_command_after_two_minutes() {
+    for silence in [Silence::AgentFailed, Silence::Expired] {
+        let proxies =
+            [ProxyReport { silence: Some(silence), ..proxy("web", "n1", ConfigState::Current) }];
+        let reporting_nodes = [proxies[0].node.folded()].into();
+        let support = Support { reporting_nodes, ..Support::default() };
+        let found = [119_999, 120_000, 120_001].map(|millis| {
+            let now = Timestamp::from_millis(millis);
+            let worst = status(Causes::new(&proxies, &support, Vec::new(), now));
+            (worst, worst.exit_code())
+        });
+        let expected = [(Status::Warning, 0), (Status::Unknown, 3), (Status::Unknown, 3)];
+        assert_eq!(found, expected, "{silence:?}");
+    }
+}
+
+#[test]
 fn caller_has_time_to_reconnect_to_its_agent() {
     let proxies = [proxy("web", "n1", ConfigState::NeverConnected)];
     let web = || BTreeSet::from([end("web")]);
