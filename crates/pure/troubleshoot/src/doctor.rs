@@ -3,3 +3,4 @@
 pub mod causes;
 pub mod harm;
 pub mod unobserved;
+pub mod unreported;

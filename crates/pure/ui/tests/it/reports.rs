@@ -294,6 +294,18 @@ fn cause_is_repeated_only_for_another_subject() {
 }
 
 #[test]
+fn unreported_proxies_are_named_once() {
+    let data = SampleCluster::new().data(CALL);
+    let all: Vec<String> = (0..10).map(|it| format!("proxy-{it}")).collect();
+    for unverified in [0, 1, 9, 10] {
+        let finding = troubleshoot::doctor::unreported::finding(&all, &all[..unverified]);
+        let text = visible(&hop_html(&data, finding));
+        assert!(all.iter().all(|name| text.matches(name.as_str()).count() == 1), "{text}");
+        assert_eq!(text.contains("No health check"), unverified > 0, "{text}");
+    }
+}
+
+#[test]
 fn times_are_relative_except_in_commands() {
     let data = SampleCluster::new().data(CALL);
     let [past, end] = [-180, 9 * 86_400 - 5].map(|it| Timestamp(data.now.0 + it * 1_000_000_000));

@@ -26,8 +26,7 @@ use troubleshoot::{
     call::{CallRequest, Target},
     changes::Requester,
     cluster::{FailingCall, dataplanes, list_names, one_line},
-    commands::Command,
-    doctor::harm,
+    doctor::{harm, unreported},
     pairs::{TrafficList, TrafficQuery},
     peerings::PeeringFault,
     proxies::{ProxyReport, ProxyStatusQuery},
@@ -453,17 +452,7 @@ fn gap(
         return Some(not_checked("some proxies and calls", cause));
     }
     if !causes.unsupported.is_empty() {
-        let subject = format!("the calls of {}", list_names(&causes.unsupported));
-        let health = if causes.unverified.is_empty() {
-            "They pass their health checks.".to_owned()
-        } else {
-            format!("No health check shows that these run: {}.", list_names(&causes.unverified))
-        };
-        return Some(
-            not_checked(&subject, "no agent reports their status")
-                .evidence(health)
-                .command(Command::Proxies),
-        );
+        return Some(unreported::finding(&causes.unsupported, &causes.unverified));
     }
     // A faulty proxy does not report either, and has its own finding.
     let silent = traffic.proxies_not_reporting;
