@@ -6,7 +6,7 @@ mod prose;
 mod remedy;
 mod status;
 
-use model::Timestamp;
+use model::{Scope, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::Command;
@@ -42,6 +42,8 @@ pub struct Finding {
     /// The observations, one line each. Never advice.
     pub evidence: Vec<String>,
     pub remedy: Remedy,
+    /// The peering whose end is near. Other findings have none.
+    pub peering: Option<Box<Scope>>,
 }
 
 impl Finding {
@@ -114,6 +116,12 @@ impl Finding {
     #[must_use]
     pub fn in_peer(mut self, peer: impl Into<String>) -> Self {
         self.remedy.peer = peer.into();
+        self
+    }
+
+    #[must_use]
+    pub fn about_peering(mut self, partition: &str, name: &str) -> Self {
+        self.peering = Some(Box::new(Scope { partition: partition.into(), peer: name.into() }));
         self
     }
 

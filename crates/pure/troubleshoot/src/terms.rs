@@ -25,7 +25,9 @@ pub fn periods(row: &StoredPeering, now: Timestamp) -> Vec<Finding> {
             PeriodStatus::Ended(_) => Code::TermsEnded,
             PeriodStatus::Suspended => Code::TermsSuspended,
         };
-        Some(Finding::new(code, format!("{subject} {}", period.notice(now)?)))
+        let is_ending = code == Code::TermsEnding;
+        let finding = Finding::new(code, format!("{subject} {}", period.notice(now)?));
+        Some(if is_ending { finding.about_peering(&row.peering.partition, peer) } else { finding })
     };
     let period = live.terms.as_ref().map(|terms| terms.period()).unwrap_or_default();
     let own = describe(period, format!("the peering with {peer}")).map(|mut finding| {

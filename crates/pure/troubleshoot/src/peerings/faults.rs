@@ -52,6 +52,7 @@ impl PeeringFault {
             let others = alike.split_off(1);
             let Some(mut first) = alike.pop() else { continue };
             first.peers.extend(others.into_iter().flat_map(|it| it.peers));
+            first.finding.peering = None;
             let names: Vec<String> = first.peers.iter().map(ToString::to_string).collect();
             let state = if first.is_down { "have no stream" } else { "have this kind of fault" };
             first.finding.summary =

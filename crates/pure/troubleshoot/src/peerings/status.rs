@@ -68,6 +68,9 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
         diagnosis.details.contains(&advice) || steps.iter().all(|it| it.purpose == AFTER_REPAIR);
     let mut finding = report::Finding::new(code(worst), summary).evidence_lines(evidence);
     finding.remedy = remedy(is_general.then_some(advice), &steps);
+    if finding.code == Code::TermsEnding {
+        finding = finding.about_peering(&diagnosis.partition, &diagnosis.name);
+    }
     Some(finding.with_status(if is_broken { Status::Broken } else { Status::Warning }))
 }
 

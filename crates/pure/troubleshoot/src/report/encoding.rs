@@ -2,7 +2,7 @@
 //!
 //! Releases up to 0.5.0 know only the fields up to `Commands`, so `Details` repeats the later ones.
 
-use model::Timestamp;
+use model::{PeerName, Scope, Str, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Code, Finding, Remedy, Status};
@@ -29,6 +29,10 @@ pub(super) struct Encoded {
     host: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     credential: Option<Credential>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peering: Option<PeerName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition: Option<Str>,
 }
 
 impl From<Finding> for Encoded {
@@ -46,6 +50,8 @@ impl From<Finding> for Encoded {
             evidence: Some(finding.evidence),
             host: finding.remedy.host,
             credential: Some(finding.remedy.credential).filter(|it| *it != Credential::Unknown),
+            peering: finding.peering.as_ref().map(|it| it.peer.clone()),
+            partition: finding.peering.map(|it| it.partition),
         }
     }
 }
@@ -60,8 +66,10 @@ impl From<Encoded> for Finding {
             commands: encoded.commands,
             credential: encoded.credential.unwrap_or_default(),
         };
+        let names = encoded.partition.zip(encoded.peering);
+        let peering = names.map(|(partition, peer)| Box::new(Scope { partition, peer }));
         let mut finding =
-            Self { code, status, summary, effect, since, evidence: Vec::new(), remedy };
+            Self { code, status, summary, effect, since, evidence: Vec::new(), remedy, peering };
         // The table's remedy is not stored, so that it follows a later change of code or status.
         let general = finding.advice();
         details.retain(|line| Some(line) != general.as_ref());

@@ -281,14 +281,14 @@ pub(super) fn end_date_button(context: &RenderContext<'_>) -> Option<RemedyButto
     }
 }
 
-/// Returns the button for a near end date that this cluster has set. A finding has no field for its
-/// peer, so it is compared with the condition of each peer.
+/// Returns the button for a near end date that this cluster has set.
 fn near_end_button(context: &RenderContext<'_>, finding: &Finding) -> Option<RemedyButton> {
     if finding.code != Code::TermsEnding {
         return None;
     }
-    let is_same = |own: &Finding| finding.summary.starts_with(&own.summary);
-    let peer = context.data.peers.iter().find(|it| it.condition.as_deref().is_some_and(is_same))?;
+    let partition = &context.data.page.location.tenancy.partition;
+    let peering = finding.peering.as_ref().filter(|it| it.partition == *partition)?;
+    let peer = context.data.peer(&peering.peer)?;
     RemedyButton::for_peering(context, PeeringVerb::EndAt(peer.near_end?), &peer.name)
 }
 

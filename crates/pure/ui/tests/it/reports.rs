@@ -320,6 +320,24 @@ fn times_are_relative_except_in_commands() {
     }
 }
 
+#[test]
+fn near_end_has_a_button_only_for_its_own_peering() {
+    let mut data = SampleCluster::new().data(CALL);
+    for peer in &mut data.peers {
+        peer.near_end = Some(data.now);
+    }
+    let ending = || Finding::new(Code::TermsEnding, "any text");
+    for (finding, expected) in [
+        (ending().about_peering("default", "ams1"), true),
+        (ending().about_peering("default", "ams1").in_peer("ams1"), false),
+        (ending().about_peering("other", "ams1"), false),
+        (ending(), false),
+    ] {
+        let html = hop_html(&data, serde_json::from_value(json!(finding)).unwrap());
+        assert_eq!(html.contains("peers/ams1/terms"), expected, "{finding:?}: {html}");
+    }
+}
+
 const RESUME: Command<'_> =
     Command::Peering { verb: PeeringVerb::Resume, scope: Scope::NONE, name: "ams1" };
 const BUTTON: &str = r#"<a class="btn" href="/ui/fra1/"#;
