@@ -10,8 +10,13 @@ use crate::{prerequisite, programs};
 const OUTER_NAMESPACE_ENV: &str = "PRODUCT_TESTS_OUTER_NAMESPACE";
 
 /// Programs that the tests run in a namespace, with their Debian packages.
-const PROGRAMS: [(&str, &str); 4] =
-    [("ip", "iproute2"), ("iptables", "iptables"), ("nft", "nftables"), ("unshare", "util-linux")];
+const PROGRAMS: [(&str, &str); 5] = [
+    ("ip", "iproute2"),
+    ("iptables", "iptables"),
+    ("nc", "netcat-openbsd"),
+    ("nft", "nftables"),
+    ("unshare", "util-linux"),
+];
 
 /// Flags of `unshare` for a test that may change packet filters and mounts.
 const ROOT_FLAGS: [&str; 2] = ["--net", "--mount"];

@@ -9,8 +9,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::programs;
 
 /// Programs that scripts may run, and that a minimal system lacks.
-const OPTIONAL_PROGRAMS: [&str; 11] =
-    ["awk", "dig", "iptables", "jq", "nft", "openssl", "pgrep", "pkill", "ps", "python3", "ss"];
+const OPTIONAL_PROGRAMS: [&str; 12] = [
+    "awk", "dig", "iptables", "jq", "nc", "nft", "openssl", "pgrep", "pkill", "ps", "python3", "ss",
+];
 
 /// Requires a program in `PATH`.
 #[track_caller]

@@ -4,11 +4,13 @@ mod cluster;
 mod membership;
 mod peerings;
 mod planned;
+mod reading;
 mod remedy;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use product_tests::hosts::{self, Host, TIMEOUT};
+use product_tests::mesh::envoy;
 use product_tests::poll;
 use serde_json::Value;
 
@@ -187,14 +189,10 @@ fn printed_commands_repair_calls_between_peers() {
 #[test]
 fn printed_command_starts_a_stopped_gateway() {
     hosts::test(|network| {
-        let east = Cluster::create(network, "east", &["api"]);
+        let mut east = Cluster::create(network, "east", &["api"]);
         let mut west = Cluster::create(network, "west", &["web"]);
-        let edge = network.host("edge");
-        let token = west.join_token("-gateway");
-        edge.join(&format!("{token} -gateway {}", edge.address));
-        west.clients.push(edge);
-        let edge = network.host("east-edge");
-        edge.join(&format!("{} -gateway {}", east.join_token("-gateway"), edge.address));
+        west.add_gateway(network);
+        east.add_gateway(network);
         let web = start_peered_services(&east, &west, "-export api -allow web");
         wait_for_calls(web, 9001);
 
@@ -213,6 +211,59 @@ fn printed_command_starts_a_stopped_gateway() {
             west.delete_tokens_of("mesh-gateway");
             calls.replace_token(edge, "acl policy create", &start);
         }
+    });
+}
+
+#[test]
+fn printed_commands_start_stopped_envoys() {
+    // Install Envoy while the test still has the machine's network.
+    let envoy = envoy::binary();
+    hosts::test(|network| {
+        std::os::unix::fs::symlink(&envoy, network.scratch().path("bin/envoy")).unwrap();
+        let mut east = Cluster::create(network, "east", &["api"]);
+        let mut west = Cluster::create(network, "west", &["web"]);
+        west.add_gateway(network);
+        east.add_gateway(network);
+        let web = start_peered_services(&east, &west, "-export api -allow web");
+        let calls = Scenario { clusters: &[&west, &east], reader: None, attempt: &|| call(web) };
+
+        let edge = &west.clients[1];
+        for (host, flags) in
+            [(web, "-proxy-id web-sidecar-proxy"), (edge, "-gateway mesh -proxy-id mesh-gateway")]
+        {
+            // Envoy takes over the registration and the saved token of the built-in proxy.
+            host.kill();
+            start_agent(host);
+            host.eventually(&west.as_operator("consul catalog nodes"), &host.name);
+            let command = format!("consul connect envoy {flags}");
+            let proxy = host.start(&command);
+            proxy.wait_for("starting workers");
+            wait_for_calls(web, 9001);
+
+            proxy.process().send_signal("KILL").unwrap();
+            calls.repair(&command);
+            host.jobs().pop().unwrap().wait_for("starting workers");
+        }
+    });
+}
+
+#[test]
+fn quoted_command_changes_the_term_of_a_group() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &["api"]);
+        let west = Cluster::create(network, "west", &["web"]);
+        let web = start_peered_services(&east, &west, "-export api -allow web");
+        wait_for_calls(web, 9001);
+        west.operate("consul peering terms set -name group:vendors -import billing");
+        west.operate("consul peering terms set -name east -group vendors");
+
+        let calls = Scenario { clusters: &[&west, &east], reader: None, attempt: &|| call(web) };
+        let finding = calls.diagnose("Evidence", "peering terms set");
+        assert!(finding.to_string().contains("-import-add"), "{finding}");
+        Remedy::quoted(&finding, "-import-add api").run(calls.clusters);
+        wait_for_calls(web, 9001);
+        let terms = west.operate("consul peering terms read -name group:vendors");
+        assert!(terms.contains("billing") && terms.contains("api"), "{terms}");
     });
 }
 

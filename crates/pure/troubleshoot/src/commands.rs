@@ -67,8 +67,6 @@ pub enum Command<'a> {
     Members,
     Monitor,
     Proxies,
-    AutopilotState,
-    Traffic(Scope<'a>),
     Services(Scope<'a>),
     CriticalChecks(Scope<'a>),
     /// An omitted part of a name is the default. An empty `node` selects all of the source's.
@@ -186,6 +184,7 @@ pub enum PeeringVerb {
     Retry,
     Resume,
     Delete,
+    /// Incomplete without the flag of a term, so it is only for prose.
     SetTerms,
     EndAt(Timestamp),
     GenerateToken,
@@ -225,8 +224,6 @@ impl fmt::Display for Command<'_> {
             Self::Members => "members".to_owned(),
             Self::Monitor => "monitor -log-level=debug".to_owned(),
             Self::Proxies => "troubleshoot proxies".to_owned(),
-            Self::AutopilotState => "operator autopilot state".to_owned(),
-            Self::Traffic(scope) => format!("troubleshoot traffic{}", scope.joined()),
             Self::Services(scope) => format!("catalog services{scope}"),
             Self::CriticalChecks(scope) => {
                 f.write_str(&scope.variables())?;

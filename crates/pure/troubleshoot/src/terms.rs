@@ -130,7 +130,9 @@ pub(crate) fn with_origin(
     let group = &member.group.name;
     finding.summary = format!("{} (from {group})", finding.summary);
     let command = command(row, PeeringVerb::SetTerms, group);
-    finding.evidence(format!("The term is inherited: `{command}` changes it for all members."))
+    finding.evidence(format!(
+        "The term is inherited. To change it for all members, add its flag to `{command}`."
+    ))
 }
 
 fn command<'a>(row: &'a StoredPeering, verb: PeeringVerb, name: &'a str) -> Command<'a> {

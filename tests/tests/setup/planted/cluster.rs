@@ -4,6 +4,7 @@ use std::fs;
 
 use product_tests::hosts::{Host, Network, TIMEOUT};
 use product_tests::poll;
+use serde_json::json;
 
 pub(super) struct Cluster {
     /// The datacenter, and its peers' name for it.
@@ -31,6 +32,13 @@ impl Cluster {
         cluster
     }
 
+    /// Joins the client `NAME-edge`, which runs a mesh gateway.
+    pub(super) fn add_gateway(&mut self, network: &Network) {
+        let edge = network.host(&format!("{}-edge", self.name));
+        edge.join(&format!("{} -gateway {}", self.join_token("-gateway"), edge.address));
+        self.clients.push(edge);
+    }
+
     pub(super) fn join_token(&self, flags: &str) -> String {
         let line = self.as_operator(&format!("consul cluster token create {flags}"));
         self.server.run(&line).join_tokens().remove(0)
@@ -49,6 +57,13 @@ impl Cluster {
     #[track_caller]
     pub(super) fn write_config(&self, hcl: &str) {
         self.operate(&format!("echo '{hcl}' | consul config write -"));
+    }
+
+    /// Registers a service of 256 KiB.
+    pub(super) fn register_large(&self, name: &str) {
+        let service = json!({"Service": {"Name": name, "Tags": ["x".repeat(256 * 1024)]}});
+        self.server.write("service.json", &service.to_string());
+        self.operate("consul services register service.json");
     }
 
     /// Deletes the tokens that have an identity or a policy for the service or node `name`.

@@ -79,3 +79,24 @@ fn printed_commands_complete_the_removal_of_a_server() {
         east.operate("consul cluster rotate-ca");
     });
 }
+
+#[test]
+fn printed_command_completes_the_removal_of_a_running_host() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &["web"]);
+        let web = &east.clients[0];
+        // An agent stops once a server tells it of its removal.
+        web.iptables("-A OUTPUT -p tcp --dport 8300 -j DROP");
+        east.operate("consul cluster remove -wait 0s -force -keep-connections east-0");
+        let remedy = Remedy::offered(&east, DOCTOR, "cluster remove -force");
+        let records = || east.operate("consul cluster hosts");
+        assert!(records().contains("keep-connections"), "{}", records());
+
+        // The finding says to block the host first.
+        east.server.iptables(&format!("-A INPUT -s {} -j DROP", web.address));
+        remedy.run(&[&east]);
+        assert!(!records().contains("keep-connections"), "{}", records());
+        let count = format!("echo offered: $({DOCTOR} | grep -c 'cluster remove')");
+        east.server.eventually(&east.as_operator(&count), "offered: 0");
+    });
+}

@@ -69,3 +69,24 @@ fn printed_steps_create_repair_and_delete_a_peering() {
         west.server.eventually(&west.as_operator("consul peering list -format=json"), "[]");
     });
 }
+
+#[test]
+fn printed_step_raises_the_rate_of_imports() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &[]);
+        let west = Cluster::create(network, "west", &[]);
+        east.accept(&west, "");
+        west.operate("consul peering quota set -name east -max-bytes-per-second 64KiB");
+        // At that rate, these 12 MiB take longer than the timeout of the last step.
+        for index in 0..48 {
+            east.register_large(&format!("bulk-{index}"));
+        }
+        east.operate("consul services export -name '*' -consumer-peers west");
+
+        Remedy::offered(&west, DOCTOR, "-max-bytes-per-second").run(&[&west, &east]);
+        let services = r#"curl -s -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" \
+            '127.0.0.1:8500/v1/catalog/services?peer=east'"#;
+        let count = format!("echo imported: $({services} | grep -o bulk- | wc -l)");
+        west.server.eventually(&west.as_operator(&count), "imported: 48");
+    });
+}

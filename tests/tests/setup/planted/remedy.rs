@@ -24,6 +24,14 @@ impl Remedy {
         }
     }
 
+    /// Completes the operator's command that a finding quotes in its evidence.
+    pub(super) fn quoted(finding: &Value, flags: &str) -> Self {
+        let evidence = finding["Evidence"].to_string();
+        let command = evidence.split('`').nth(1).unwrap();
+        let commands = vec![format!("{command} {flags}")];
+        Self { credential: "operator".to_owned(), commands, ..Self::of(finding) }
+    }
+
     /// Returns the first finding, or step of `peering doctor`, that has `command`.
     fn find(report: &Value, command: &str) -> Option<Self> {
         let mut own = Self::of(report);
@@ -87,15 +95,21 @@ impl Remedy {
         let mut printed = String::new();
         for command in &self.commands {
             let line = if needs_variable { cluster.as_operator(command) } else { command.clone() };
-            if command.starts_with("consul connect proxy") {
+            if command.starts_with("consul connect ") {
                 host.start(&line);
                 continue;
             }
+            if command.starts_with("consul monitor") {
+                printed += &host.start(&line).wait_for("retry_in=").stdout;
+                continue;
+            }
             let output = host.run(&line);
-            // A diagnosis exits with 1 while the fault lasts, and with 2 if it is refused.
+            // A diagnosis exits with 1 while the fault lasts, with 2 if it is refused, and with 3
+            // if it cannot check every hop from this host.
             let reports = ["consul doctor", "consul peering doctor", "consul troubleshoot"];
             let is_report = reports.iter().any(|start| command.starts_with(start));
-            let has_run = output.code == Some(0) || (is_report && output.code == Some(1));
+            let has_run =
+                output.code == Some(0) || (is_report && matches!(output.code, Some(1 | 3)));
             assert!(has_run, "`{command}` on {} ({credential}): {}", host.name, output.text());
             printed += &output.stdout;
         }

@@ -22,6 +22,8 @@ const OVERDUE_DIVISOR: i64 = 20;
 const HOST_GATEWAY_ADVICE: &str = "If `consul cluster init` or `join` set it up, repeat that \
     command or run `sudo systemctl restart consul-gateway`, which starts it with the saved token \
     and HTTP proxy. Otherwise start it by hand, with HTTPS_PROXY if it needs a proxy.";
+const ENVOY_ADVICE: &str = "Start it on that node, with -grpc-addr unless the gRPC port is 8502, \
+    and with -admin-bind if another Envoy runs there.";
 const DATAPLANE_ADVICE: &str = "If this lasts for a minute, see the log of its consul-dataplane, \
     which must reach the servers' gRPC port.";
 
@@ -151,9 +153,7 @@ fn start(facts: &Facts<'_>, status: &ProxyStatus, finding: Finding) -> Finding {
                  as a unit, and otherwise by hand."
             )
         }
-        _ if is_envoy => {
-            "Start it on that node, with -grpc-addr unless the gRPC port is 8502.".to_owned()
-        }
+        _ if is_envoy => ENVOY_ADVICE.to_owned(),
         _ => "Start it on that node.".to_owned(),
     };
     finding.fix(advice).on_host(node).command(Command::StartProxy { scope, id, gateway, is_envoy })

@@ -105,8 +105,8 @@ fn every_typed_command_parses() {
     );
     let services = [name, name];
     let mut commands = every_variant!(Command:
-        Doctor, Members, Monitor, Proxies, AutopilotState, EndNodeMaintenance,
-        Traffic(scope), Services(both), CriticalChecks(both),
+        Doctor, Members, Monitor, Proxies, EndNodeMaintenance,
+        Services(both), CriticalChecks(both),
         SaveExports(scope), WriteExports(scope), SetDnsToken(scope),
         Trace { source, destination: source, dns: true, node: name },
         TestPort { host: name, port: name },
