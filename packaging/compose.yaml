@@ -13,9 +13,31 @@ x-server: &server
     # A published port cannot reach a listener on the container's loopback address.
     CONSUL_LOCAL_CONFIG: '{"addresses": {"http": "0.0.0.0"}}'
 
-# A sidecar reads its server's volume to create the service's token. Applications get no volume.
+# Saves a service's token in its sidecar's volume, unless that has a valid one, and exits.
+x-token: &token
+  <<: *image
+  restart: on-failure
+  entrypoint:
+    - docker-entrypoint.sh
+    - sh
+    - -ec
+    - |
+      export CONSUL_HTTP_ADDR=$$1:8500
+      export CONSUL_HTTP_TOKEN_FILE=/server/.config/consul/tokens/management.token
+      until consul acl token read -self >/dev/null; do sleep 2; done
+      cd /consul/data && umask 077
+      if ! consul acl token read -self -token-file service.token >/dev/null 2>&1; then
+        token=$$(consul acl token create -service-identity "$$2" -format json)
+        printf %s "$$token" | jq -er .SecretID >new.token
+        mv new.token service.token
+      fi
+    - token
+
+# A sidecar has only its service's token. Applications get no volume.
 x-sidecar: &sidecar
   <<: *image
+  environment:
+    CONSUL_HTTP_TOKEN_FILE: /consul/data/service.token
   restart: on-failure
   entrypoint:
     - docker-entrypoint.sh
@@ -71,11 +93,17 @@ services:
         echo 'Hello from api in east' >/tmp/index.html
         exec busybox httpd -f -p 127.0.0.1:9001 -h /tmp
 
+  api-token:
+    <<: *token
+    depends_on: [east]
+    volumes: ["east:/server:ro", "api:/consul/data"]
+    command: east api
+
   api-sidecar:
     <<: *sidecar
     depends_on: [east]
     network_mode: service:east
-    volumes: ["east:/consul/data"]
+    volumes: ["api:/consul/data"]
     command: connect run api -port 9001 -protocol http
 
   web:
@@ -84,13 +112,21 @@ services:
     network_mode: service:west
     command: [sh, -c, "while sleep 2; do curl -sS -m 5 http://127.0.0.1:9100/; done"]
 
+  web-token:
+    <<: *token
+    depends_on: [west]
+    volumes: ["west:/server:ro", "web:/consul/data"]
+    command: west web
+
   web-sidecar:
     <<: *sidecar
     depends_on: [west]
     network_mode: service:west
-    volumes: ["west:/consul/data"]
+    volumes: ["web:/consul/data"]
     command: connect run web -upstream peer:east/api:9100
 
 volumes:
   east:
   west:
+  api:
+  web:

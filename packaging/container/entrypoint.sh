@@ -145,6 +145,12 @@ elif [ "$HOME" = "$volume" ] && [ "$kind" = setup ]; then
   case "$* " in *"-dry-run "*) ;; *) link_configuration ;; esac
 fi
 
+# Keeps join tokens out of the container's log, unless a program asks for them as JSON.
+case "$kind $* " in
+  *-format[=\ ]"json "*) ;;
+  setup*) export PROCONSUL_OUTPUT_IS_LOG="${PROCONSUL_OUTPUT_IS_LOG-1}" ;;
+esac
+
 # A server warns if a peering token has one of these addresses.
 PROCONSUL_CONTAINER_ADDRESSES=${PROCONSUL_CONTAINER_ADDRESSES-$(container_addresses)}
 export PROCONSUL_CONTAINER_ADDRESSES

@@ -18,6 +18,7 @@ UNPACKED = DIRECTORY / "unpacked"
 IMAGE = "proconsul:0.6.0"
 COMPOSE = f"{shlex.quote(sys.executable)} -m podman_compose --file packaging/compose.yaml"
 TOKEN_FILE = "/consul/data/.config/consul/tokens/management.token"
+SERVICE_TOKEN_FILE = "/consul/data/service.token"
 SERVER = "agent -server -bootstrap-expect=1 -client=0.0.0.0 -hcl='peering { enabled = true }'"
 INIT = "cluster init -bind eth0"
 TIMEOUT_SECONDS = 120
@@ -97,7 +98,7 @@ def build(archive: str, base: str) -> None:
 
 
 def start_clusters() -> list[str]:
-    """Starts the Compose file, checks it, and returns the management tokens and peering IDs."""
+    """Starts the Compose file, checks it, and returns the tokens and peering IDs."""
     run(f"{COMPOSE} up --detach")
     wait_for(f"{COMPOSE} exec -T web curl -sS -m 5 127.0.0.1:9100", "Hello from api in east")
     identity = []
@@ -110,7 +111,16 @@ def start_clusters() -> list[str]:
         wait_for(f"{execute} consul doctor")
         peering = json.loads(run(f"{execute} consul peering read -name {peer} -format json"))
         identity += [peering["ID"], run(f"{execute} cat {TOKEN_FILE}")]
-    assert run("podman wait proconsul_peer_1") == "0"
+        assert run(f"{execute} consul cluster token list -format json") == "[]"
+        log = run(f"podman logs proconsul_{cluster}_1 2>&1")
+        assert "consul cluster token create -role client" in log and identity[-1] not in log
+    for job in ("peer", "api-token", "web-token"):
+        assert run(f"podman wait proconsul_{job}_1") == "0"
+    for service in ("api", "web"):
+        execute = f"{COMPOSE} exec -T {service}-sidecar"
+        assert run(f"{execute} find /consul -name '*.token'") == SERVICE_TOKEN_FILE
+        assert "Permission denied" in attempt(f"{execute} consul acl token list").stderr
+        identity.append(run(f"{execute} cat {SERVICE_TOKEN_FILE}"))
     return identity
 
 

@@ -10,19 +10,34 @@ use serde_json::{Value, json};
 
 use super::setup::Setup;
 use crate::client::Client;
+use crate::environment::Environment;
 use crate::report::{Failure, ResultExt};
 
 const CLIENT_USES: u32 = 10;
 const CONTEXT: &str = "Error creating a join token";
+/// Set by the image's entrypoint: a container's output is its log, which no token may reach.
+const OUTPUT_IS_LOG: &str = "PROCONSUL_OUTPUT_IS_LOG";
 
 /// Creates the token for `role` unless an earlier run has, and adds the command that uses it.
 pub(super) async fn offer(
     setup: &mut Setup,
+    environment: &Environment,
     client: &Client,
     role: JoinRole,
 ) -> Result<(), Failure> {
     let is_server = role == JoinRole::Server;
     let uses = if is_server { setup.record.servers.saturating_sub(1) } else { CLIENT_USES };
+    let services: String =
+        setup.record.services.iter().map(|name| format!(" -service {name}")).collect();
+    let create = format!("consul cluster token create -role {role}{services}");
+    if environment.variable(OUTPUT_IS_LOG).is_some() {
+        let gateway = if is_server { " -gateway" } else { "" };
+        setup.outcome.next(
+            format!("To add {role}s, create a join token in this container"),
+            format!("{create}{gateway} -uses {uses}"),
+        );
+        return Ok(());
+    }
     let mut saved =
         setup.record.join_tokens.iter().filter_map(|text| text.parse::<JoinToken>().ok());
     let saved = saved.find(|token| token.role == role);
@@ -68,11 +83,9 @@ pub(super) async fn offer(
         saved.filter(|it| ids.any(|id| id == &*it.id)).map(|it| it.encode().expose().clone())
     };
     let Some(text) = text else {
-        let services: String =
-            setup.record.services.iter().map(|name| format!(" -service {name}")).collect();
         setup.outcome.next(
             format!("The first {role} token is no longer active. To add a {role}, run"),
-            format!("consul cluster token create -role {role}{services}"),
+            create,
         );
         return Ok(());
     };

@@ -269,9 +269,9 @@ impl FirstServer {
             defaults::create(setup, client).await?;
             setup.start_gateway(call, processes, agent).await?;
             if setup.record.servers > 1 {
-                first_tokens::offer(setup, client, JoinRole::Server).await?;
+                first_tokens::offer(setup, call.environment, client, JoinRole::Server).await?;
             }
-            return first_tokens::offer(setup, client, JoinRole::Client).await;
+            return first_tokens::offer(setup, call.environment, client, JoinRole::Client).await;
         }
         agent.wait_for_leader(call, processes).await?;
         let is_manager = self.check_token(setup).await?;
@@ -296,9 +296,9 @@ impl FirstServer {
         }
         if let Some(finding) = missing_servers(client, setup.record.servers).await? {
             setup.outcome.finding(finding);
-            first_tokens::offer(setup, client, JoinRole::Server).await?;
+            first_tokens::offer(setup, call.environment, client, JoinRole::Server).await?;
         }
-        first_tokens::offer(setup, client, JoinRole::Client).await?;
+        first_tokens::offer(setup, call.environment, client, JoinRole::Client).await?;
         for finding in diagnose_cluster(client).await {
             setup.outcome.finding(finding);
         }
