@@ -1,5 +1,6 @@
 //! Tests that type coercion matches Consul's.
 
+use proptest::{prelude::*, sample::select};
 use serde_json::{Value, json};
 
 use super::*;
@@ -87,4 +88,54 @@ fn errors_include_path_and_expected_type() {
     let text = r#""checks[0].ttl": time: missing unit in duration "1""#;
     assert_eq!(error(json!({"checks": [{"ttl": "1"}]})), text);
     assert_eq!(error(json!([])), "expected an object, got a list");
+}
+
+/// Generates JSON text with repeated keys, several spellings, escapes and extreme numbers.
+fn json_text() -> impl Strategy<Value = String> {
+    const SCALARS: &str = r#"null true 0 -0 7 7.0 -1 1e2 18446744073709551616 "" "7" "1s" "\né""#;
+    const KEYS: &str = r"X X X x _x_ \u0058 A A a Axa _ é $serde_json::private::RawValue";
+    let one_of = |words: &'static str| select(words.split(' ').collect::<Vec<_>>());
+    let object = move |value: BoxedStrategy<String>| {
+        let entry = (one_of(KEYS), value).prop_map(|(key, value)| format!("\"{key}\":{value}"));
+        prop::collection::vec(entry, 0..3).prop_map(|entries| format!("{{{}}}", entries.join(",")))
+    };
+    let value = one_of(SCALARS).prop_map(String::from).prop_recursive(3, 8, 2, move |inner| {
+        let items = prop::collection::vec(inner.clone(), 0..3);
+        prop_oneof![items.prop_map(|items| format!("[{}]", items.join(","))), object(inner)]
+    });
+    object(value.boxed())
+}
+
+fn assert_text_decodes_like_value(text: &str) {
+    let parse = |json: &[u8]| serde_json::from_slice::<Value>(json).map_err(|_| None);
+    let raw: Probe = |fields| format!("{:?}", fields.take("X"));
+    for probe in PROBES.iter().map(|(_, probe)| *probe).chain([raw]) {
+        let expected = parse(text.as_bytes()).and_then(|value| decode(&value, probe).map_err(Some));
+        assert_eq!(decode_json(text.as_bytes(), parse, probe), expected, "{text}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn text_decodes_like_its_value(text in json_text()) {
+        assert_text_decodes_like_value(&text);
+    }
+}
+
+#[test]
+fn text_has_same_limits_as_value() {
+    assert_text_decodes_like_value("{} {}");
+    for size in [32, 33, 126, 127] {
+        let list = "[".repeat(size) + &"]".repeat(size);
+        assert_text_decodes_like_value(&format!(r#"{{"X":{list}}}"#));
+        let map: Value = (0..size).map(|key| (key.to_string(), "")).collect();
+        assert_text_decodes_like_value(&json!({"X": map}).to_string());
+    }
+}
+
+#[test]
+fn ordinary_text_needs_no_value() {
+    let json = br#"{"service_tags": ["a\n"]}"#;
+    let tags = decode_json(json, |_| Err(None), |fields| fields.strings("ServiceTags"));
+    assert_eq!(tags, Ok(vec!["a\n".into()]));
 }

@@ -210,7 +210,7 @@ pub(crate) fn decode<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut Fields<'_, '_>) -> T,
 ) -> Result<T, BodyError> {
-    Ok(decoder::decode(&parse(bytes)?, read)?)
+    decoder::decode_json(bytes, parse, read)
 }
 
 #[cfg(test)]
