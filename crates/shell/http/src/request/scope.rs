@@ -277,6 +277,7 @@ impl ScopeResolver<'_> {
     ) -> Result<RequestedTenancy, HttpError> {
         bodies
             .iter()
+            .filter(|body| !body.partition.1.is_empty() || !body.namespace.1.is_empty())
             .try_fold(self.requested.clone(), |requested, body| requested.merge_body(*body))
     }
 

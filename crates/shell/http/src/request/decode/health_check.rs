@@ -23,7 +23,7 @@ pub fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     check.timeout = fields.text("Timeout");
     check.exposed_port = fields.number("ExposedPort");
     check.definition = fields.nested("Definition", read_definition).unwrap_or_default();
-    if check.kind.is_empty() {
+    if check.kind.is_empty() && !check.definition.is_empty() {
         let definition = CheckDefinition::from_stored(&Value::Object(check.definition.clone()));
         let kind = definition.ok().and_then(|definition| definition.kind());
         check.kind = kind.map_or("", CheckKind::as_str).into();
