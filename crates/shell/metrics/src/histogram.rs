@@ -1,6 +1,8 @@
 //! A compact histogram with sum, minimum, maximum and approximate quantiles.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
 
 /// Number of mantissa bits that select a bucket, giving 64 buckets per power of two. A bucket's
 /// relative width is at most 1.6 %, and integers below 128 are exact.
@@ -17,7 +19,7 @@ pub struct Histogram {
     min: f64,
     max: f64,
     /// Number of values in each bucket.
-    buckets: BTreeMap<u64, u64>,
+    buckets: HashMap<u64, u64, FixedState>,
 }
 
 impl Histogram {
@@ -85,7 +87,9 @@ impl Histogram {
     pub fn quantile(&self, fraction: f64) -> Option<f64> {
         let rank = (fraction * self.count_f64()).ceil().max(1.0) as u64;
         let mut cumulative = 0;
-        let found = self.buckets.iter().find(|(_, count)| {
+        let mut buckets: Vec<_> = self.buckets.iter().collect();
+        buckets.sort_unstable();
+        let found = buckets.into_iter().find(|(_, count)| {
             cumulative += **count;
             cumulative >= rank
         });

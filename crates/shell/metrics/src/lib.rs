@@ -11,11 +11,12 @@ pub mod definitions;
 mod histogram;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, OnceLock},
     time::{Duration, SystemTime},
 };
 
+use foldhash::fast::FixedState;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::mpsc, time::Instant};
 
@@ -32,7 +33,7 @@ const RATE_LIMIT_METRIC: &str = "rpc.rate_limit.exceeded";
 pub type Labels = [(&'static str, &'static str); 2];
 
 /// A metric name with its labels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Series {
     /// Metric name without the configured prefix.
     pub name: &'static str,
@@ -70,7 +71,7 @@ pub struct Reading {
 /// Registry of all counters and samples.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    rows: Mutex<BTreeMap<Series, SeriesState>>,
+    rows: Mutex<HashMap<Series, SeriesState, FixedState>>,
     sinks: OnceLock<Vec<mpsc::Sender<Measurement>>>,
     /// Index of the aggregation interval in which the first measurement was recorded.
     first_interval: OnceLock<u64>,
@@ -199,8 +200,10 @@ impl Metrics {
             total.merge(&row.current);
             Reading { series: *series, kind: row.kind, total, recent }
         });
+        let mut readings: Vec<Reading> = readings.collect();
+        readings.sort_unstable_by_key(|reading| reading.series);
         let start = if is_first { interval } else { interval.saturating_sub(1) };
-        (start * INTERVAL_MS, readings.collect())
+        (start * INTERVAL_MS, readings)
     }
 
     /// Sets the sinks that receive every measurement. Only the first call has an effect.
@@ -225,7 +228,7 @@ impl Metrics {
         self.caches.sizes()
     }
 
-    fn rows(&self) -> MutexGuard<'_, BTreeMap<Series, SeriesState>> {
+    fn rows(&self) -> MutexGuard<'_, HashMap<Series, SeriesState, FixedState>> {
         self.rows.lock()
     }
 }
@@ -233,7 +236,7 @@ impl Metrics {
 /// Returns the index of the current aggregation interval, counted from the Unix epoch.
 fn current_interval() -> u64 {
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX) / INTERVAL_MS
+    since_epoch.as_secs() / (INTERVAL_MS / 1_000)
 }
 
 #[cfg(test)]
@@ -270,6 +273,16 @@ mod tests {
             count(interval);
         }
         assert_eq!(recent(&metrics, 8), (70_000, 2, 4));
+    }
+
+    #[test]
+    fn series_are_read_in_order() {
+        let metrics = Metrics::default();
+        for name in ["d", "b", "f", "a", "e", "c", "b"] {
+            metrics.count(name);
+        }
+        let names: String = metrics.read().1.iter().map(|it| it.series.name).collect();
+        assert_eq!(names, "abcdef");
     }
 
     #[test]
