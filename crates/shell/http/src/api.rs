@@ -105,14 +105,19 @@ impl HttpApi {
         B::Error: std::fmt::Display,
     {
         let compress = gzip::is_accepted(request.headers());
-        let (method, path) = (request.method().clone(), self.redacted_path(&request));
+        let (method, path) = (request.method().clone(), self.logged_path(&request));
         let audit_guard = self.begin_audit(&request, &path);
         let dispatched = self.dispatch(request);
         let api = self.clone();
         async move {
             let mut reply = dispatched.into_reply(&api).await;
             // The query string is omitted because it may contain a token.
-            tracing::debug!(%method, path, status = reply.status.as_u16(), "request finished");
+            tracing::debug!(
+                %method,
+                path = &*path.redacted(),
+                status = reply.status.as_u16(),
+                "request finished"
+            );
             if let Some(mut audit_guard) = audit_guard {
                 audit_guard.set_status(reply.status.as_u16());
             }

@@ -9,6 +9,7 @@ use http::{
 };
 use model::Caller;
 
+use super::logged_path::LoggedPath;
 pub(crate) use crate::request::client_address::ClientAddress;
 use crate::{api::HttpApi, request::token, uri::query::Params, web};
 
@@ -27,16 +28,17 @@ impl HttpApi {
     }
 
     /// Starts an audit record if auditing is enabled and the request is for the API or a UI page
-    /// with cluster data. `path` must already be redacted.
+    /// with cluster data.
     pub(crate) fn begin_audit<B>(
         &self,
         request: &Request<B>,
-        path: &str,
+        path: &LoggedPath,
     ) -> Option<Box<AuditGuard>> {
         let agent = self.agent();
         if !agent.audit().is_enabled() {
             return None;
         }
+        let path = &*path.redacted();
         let mut params =
             Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
         let endpoint = if ["/v1/", "/api/"].iter().any(|start| path.starts_with(start)) {

@@ -18,10 +18,20 @@ use crate::{
     },
 };
 
-impl HttpApi {
+/// A request's path, which is searched for tokens only if a log needs it.
+pub(crate) struct LoggedPath(String);
+
+impl LoggedPath {
     /// Returns the path with any possible secret replaced by `…`.
-    pub(crate) fn redacted_path<B>(&self, request: &Request<B>) -> String {
-        redact_tokens(&self.path_without_ids(request)).into_owned()
+    pub(crate) fn redacted(&self) -> Cow<'_, str> {
+        redact_tokens(&self.0)
+    }
+}
+
+impl HttpApi {
+    /// Captures the path. Call this before the handler, which may delete the token that it names.
+    pub(crate) fn logged_path<B>(&self, request: &Request<B>) -> LoggedPath {
+        LoggedPath(self.path_without_ids(request).into_owned())
     }
 
     /// Returns the path without a secret in the position of a token's ID.
