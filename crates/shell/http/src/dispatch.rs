@@ -14,7 +14,7 @@ pub(crate) mod rate_limit;
 use std::{pin::Pin, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, request::Parts};
+use http::{HeaderName, HeaderValue, Method, Request, StatusCode, request::Parts};
 use hyper::body::Body;
 use metrics::Series;
 use model::{
@@ -43,7 +43,7 @@ use crate::{
     web,
 };
 
-const DEFAULT_POLICY_HEADER: &str = "x-consul-default-acl-policy";
+const DEFAULT_POLICY_HEADER: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 const NON_API_PATH_MESSAGE: &str =
     "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n";
 
@@ -80,12 +80,11 @@ impl DispatchOutcome {
 }
 
 /// Adds the `X-Consul-Default-ACL-Policy` header, even if ACLs are disabled.
-fn with_default_policy(api: &HttpApi, reply: Reply) -> Reply {
+fn with_default_policy(api: &HttpApi, mut reply: Reply) -> Reply {
     let policy = api.agent().startup_config().acl.default_policy;
-    reply.with_header(
-        DEFAULT_POLICY_HEADER,
-        if policy == DefaultPolicy::Allow { "allow" } else { "deny" },
-    )
+    let policy = if policy == DefaultPolicy::Allow { "allow" } else { "deny" };
+    reply.headers.insert(DEFAULT_POLICY_HEADER, HeaderValue::from_static(policy));
+    reply
 }
 
 impl HttpApi {

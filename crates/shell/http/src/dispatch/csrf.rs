@@ -2,7 +2,7 @@
 //! clients are unaffected.
 
 use http::{
-    Method,
+    HeaderName, Method,
     header::{HOST, ORIGIN},
     request::Parts,
     uri::Authority,
@@ -12,7 +12,7 @@ use crate::error::HttpError;
 
 /// The Fetch Metadata header that classifies a request's initiator. Browsers send it only to HTTPS
 /// and loopback addresses.
-const SEC_FETCH_SITE: &str = "sec-fetch-site";
+const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// The header that carries the original host if a reverse proxy replaces `Host`. A cross-origin
 /// page cannot forge this header: setting it triggers a CORS preflight request, and the preflight
 /// fails.
@@ -68,16 +68,16 @@ mod tests {
 
     #[test]
     fn rejects_only_cross_site_writes() {
-        assert!(is_rejected("POST", "/", &[(SEC_FETCH_SITE, "cross-site")]));
-        assert!(is_rejected("PUT", "/", &[(SEC_FETCH_SITE, "cross-site")]));
+        assert!(is_rejected("POST", "/", &[("sec-fetch-site", "cross-site")]));
+        assert!(is_rejected("PUT", "/", &[("sec-fetch-site", "cross-site")]));
         assert!(
-            !is_rejected("GET", "/", &[(SEC_FETCH_SITE, "cross-site")]),
+            !is_rejected("GET", "/", &[("sec-fetch-site", "cross-site")]),
             "links from other sites must work"
         );
         assert!(!is_rejected(
             "POST",
             "/",
-            &[(SEC_FETCH_SITE, "same-origin"), ("origin", "https://proxy")]
+            &[("sec-fetch-site", "same-origin"), ("origin", "https://proxy")]
         ));
         assert!(!is_rejected("POST", "/", &[]), "non-browser clients send no origin");
     }

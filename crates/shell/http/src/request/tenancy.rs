@@ -1,7 +1,7 @@
 //! The partition and namespace of a request. They may be given in the body, the query string or a
 //! header, and all must agree.
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use model::Str;
 use model::acl::{RequestTenancy, Subject};
 
@@ -12,13 +12,23 @@ struct TenancyLevel {
     /// The name of this tenancy level in error messages.
     label: &'static str,
     parameter: &'static str,
+    /// The header's spelling in error messages.
     header: &'static str,
+    header_name: HeaderName,
 }
 
-const PARTITION: TenancyLevel =
-    TenancyLevel { label: "partition", parameter: "partition", header: "X-Consul-Partition" };
-const NAMESPACE: TenancyLevel =
-    TenancyLevel { label: "namespace", parameter: "ns", header: "X-Consul-Namespace" };
+static PARTITION: TenancyLevel = TenancyLevel {
+    label: "partition",
+    parameter: "partition",
+    header: "X-Consul-Partition",
+    header_name: HeaderName::from_static("x-consul-partition"),
+};
+static NAMESPACE: TenancyLevel = TenancyLevel {
+    label: "namespace",
+    parameter: "ns",
+    header: "X-Consul-Namespace",
+    header_name: HeaderName::from_static("x-consul-namespace"),
+};
 
 /// The query parameter, header or body field that a name came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,17 +105,18 @@ impl RequestedTenancy {
     /// # Errors
     /// Fails if the query string and headers name different partitions or namespaces.
     pub(crate) fn parse(params: &Params, headers: &HeaderMap) -> Result<Self, HttpError> {
-        let named = |level: TenancyLevel| {
+        let named = |level: &TenancyLevel| {
             let in_query =
                 params.all(level.parameter).map(|name| (NameSource::Query(level.parameter), name));
-            let header =
-                headers.get(level.header).map(|value| String::from_utf8_lossy(value.as_bytes()));
+            let header = headers
+                .get(&level.header_name)
+                .map(|value| String::from_utf8_lossy(value.as_bytes()));
             let in_header = header.iter().map(|name| (NameSource::Header(level.header), &**name));
             in_query.chain(in_header).try_fold(None, |previous, (source, name)| {
-                merge_name(&level, previous, source, name)
+                merge_name(level, previous, source, name)
             })
         };
-        Ok(Self { partition: named(PARTITION)?, namespace: named(NAMESPACE)? })
+        Ok(Self { partition: named(&PARTITION)?, namespace: named(&NAMESPACE)? })
     }
 
     /// Merges in the tenancy from a body.

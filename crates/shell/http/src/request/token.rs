@@ -1,11 +1,11 @@
 //! Extracts the ACL token from a request.
 
-use http::{HeaderMap, header::AUTHORIZATION};
+use http::{HeaderMap, HeaderName, header::AUTHORIZATION};
 use model::Secret;
 
 use crate::uri::query::Params;
 
-const HEADER: &str = "x-consul-token";
+const HEADER: HeaderName = HeaderName::from_static("x-consul-token");
 const SCHEME: &str = "bearer";
 
 /// A request's ACL token.
@@ -20,14 +20,14 @@ pub(crate) struct Token {
 /// precedence.
 pub(crate) fn find(params: &Params, headers: &HeaderMap) -> Option<Token> {
     let token = |text: &str, in_query| Token { secret: Secret::new(text.to_owned()), in_query };
-    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+    let header = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(text) = params.value("token") {
         return Some(token(text, true));
     }
     if let Some(text) = header(HEADER).filter(|text| !text.is_empty()) {
         return Some(token(text, false));
     }
-    let (scheme, text) = header(AUTHORIZATION.as_str())?.trim().split_once(' ')?;
+    let (scheme, text) = header(AUTHORIZATION)?.trim().split_once(' ')?;
     let text = text.split_whitespace().next()?;
     scheme.eq_ignore_ascii_case(SCHEME).then(|| token(text, false))
 }

@@ -19,7 +19,12 @@ const UNCACHED_GZIP_LEVEL: u32 = 4;
 
 /// Returns `true` if `Accept-Encoding` allows gzip.
 pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    let values = headers.get_all(ACCEPT_ENCODING);
+    // Fast path for the header that Go's HTTP client sends.
+    if values.iter().any(|value| value == "gzip") {
+        return true;
+    }
+    let values = values.iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|coding| {
         let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
         let is_disallowed = quality

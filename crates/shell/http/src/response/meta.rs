@@ -69,7 +69,12 @@ impl Meta {
         headers.insert(INDEX, HeaderValue::from(self.index));
         headers.insert(KNOWN_LEADER, HeaderValue::from_static(known_leader));
         let last_contact = u64::try_from(self.last_contact).unwrap_or(u64::MAX);
-        headers.insert(LAST_CONTACT, HeaderValue::from(last_contact));
+        let last_contact = match last_contact {
+            // Fast path: the leader's value needs no allocation.
+            0 => HeaderValue::from_static("0"),
+            millis => HeaderValue::from(millis),
+        };
+        headers.insert(LAST_CONTACT, last_contact);
         headers.insert(BACKEND, HeaderValue::from_static("blocking-query"));
         if let Some(consistency) = self.consistency {
             headers.insert(CONSISTENCY, HeaderValue::from_static(consistency));
