@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, future::Future, pin::Pin};
 
+use foldhash::fast::FixedState;
 use http::Method;
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
@@ -49,7 +50,8 @@ pub(crate) enum RouteMatch<'p> {
 
 /// Endpoints indexed by path.
 pub(crate) struct RouteTable {
-    by_path: HashMap<&'static str, &'static Endpoint>,
+    /// Requests add no keys, so the hash needs no resistance to chosen collisions.
+    by_path: HashMap<&'static str, &'static Endpoint, FixedState>,
     /// Length of the longest endpoint path, in bytes.
     max_path_len: usize,
 }

@@ -47,6 +47,10 @@ fn needs_normalization(raw: &str) -> bool {
 
 /// Decodes and validates the path suffix after the endpoint prefix.
 pub(crate) fn decode_suffix(raw: &str) -> Result<String, PathError> {
+    // Fast path: printable ASCII without escapes is valid and already decoded.
+    if raw.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'%') {
+        return Ok(raw.to_owned());
+    }
     let decoded = decode_path(raw)?;
     if decoded.chars().all(is_printable) { Ok(decoded) } else { Err(PathError::Unprintable) }
 }
