@@ -30,6 +30,11 @@ impl<C: Default + PartialEq> Nullable<C> {
         Self { items: read(fields, name), is_explicitly_empty }
     }
 
+    /// Returns `false` if a deserialized copy would differ from this value once both are emptied.
+    pub fn round_trips(&self) -> bool {
+        !self.is_explicitly_empty || self.items == C::default()
+    }
+
     /// Returns the collection, or `None` if it serializes as `null`.
     fn as_option(&self) -> Option<&C> {
         (self.is_explicitly_empty || self.items != C::default()).then_some(&self.items)

@@ -1,6 +1,8 @@
 //! Encoding of commands in the Raft log: a versioned envelope, serialized as msgpack with field
 //! names.
 
+mod round_trip;
+
 use std::collections::BTreeMap;
 
 use model::Str;

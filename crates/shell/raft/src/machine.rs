@@ -190,12 +190,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 bytes = 0;
             }
         }
-        match &*batch {
+        let single = match &mut *batch {
             [] => return Ok(()),
-            [(entry, _)] if Applier::can_apply_inline(entry) => {
-                return self.applier.lock().map_err(|_| self.stopped_error())?.apply(batch);
-            }
-            _ => {}
+            [(entry, _)] => Applier::decode_if_small(entry),
+            _ => None,
+        };
+        if single.as_ref().is_some_and(|decoded| decoded.envelope().command.is_cheap()) {
+            return self.applier.lock().map_err(|_| self.stopped_error())?.apply(batch);
         }
         self.submit(|done| Job::Apply { entries: batch, done }).await
     }

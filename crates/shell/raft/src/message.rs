@@ -145,7 +145,7 @@ impl<'a> Append<'a> {
             }
             let payload = match (command, servers) {
                 (None, None) => EntryPayload::Blank,
-                (Some(bytes), None) => EntryPayload::Normal(EncodedCommand(bytes[..].into())),
+                (Some(bytes), None) => EntryPayload::Normal(EncodedCommand::new(bytes[..].into())),
                 (None, Some(servers)) => EntryPayload::Membership(servers.into_membership().ok()?),
                 (Some(_), Some(_)) => return None,
             };
@@ -289,7 +289,7 @@ mod tests {
     fn append(terms: &[u64], command: &[u8]) -> AppendEntriesRequest<TypeConfig> {
         let entries = terms.iter().zip(10..).map(|(term, index)| Entry {
             log_id: log_id(*term, index),
-            payload: EntryPayload::Normal(EncodedCommand(command.into())),
+            payload: EntryPayload::Normal(EncodedCommand::new(command.into())),
         });
         AppendEntriesRequest {
             vote: Vote::new_committed(5, 1),

@@ -10,7 +10,8 @@ use openraft::{
     errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError},
 };
 use state::{
-    Annotations, Command, FORMAT, RUNNING_TIME_VERSION, Reply, RequestId, WALL_CLOCK_VERSION,
+    Annotations, Command, Envelope, FORMAT, RUNNING_TIME_VERSION, Reply, RequestId,
+    WALL_CLOCK_VERSION,
 };
 
 use crate::{
@@ -24,12 +25,15 @@ use crate::{
         self, Instant,
         channel::{OwnedSemaphorePermit, Semaphore},
     },
-    types::{EncodedCommand, Outcome, TypeConfig},
+    types::{DecodedCommand, EncodedCommand, Outcome, TypeConfig},
 };
 
 /// Minimum size charged for a queued proposal, in bytes, to account for the memory of its task and
 /// channel. With the default queue limit of 64 MiB, at most 65,536 proposals can be queued.
 const MIN_QUEUED_BYTES: u32 = 1 << 10;
+
+/// Size of all in-flight commands, in encoded bytes, above which a new one keeps no decoded copy.
+const MAX_DECODED_BYTES: usize = 2 << 20;
 
 /// Maximum time that a proposal waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -95,7 +99,7 @@ impl Proposer {
         check_version(required, command.name(), current)?;
         let (now, wall_clock) = self.time_of(command);
         let annotations = Annotations { wall_clock, first_attempt_index, accessor };
-        let bytes = command.encode_entry(FORMAT, now, request_id, annotations)?;
+        let bytes = command.encode_entry(FORMAT, now, request_id, annotations.clone())?;
         let size = bytes.len();
         if size > self.max_command_bytes {
             return Err(ProposeError::TooLarge { size, limit: self.max_command_bytes });
@@ -104,10 +108,16 @@ impl Proposer {
             return Err(ProposeError::Failed { reason });
         }
         let permit = self.acquire(size).await?;
+        let write = EncodedCommand::new(bytes.into());
+        let in_flight = self.in_flight_capacity as usize - self.in_flight.available_permits();
+        let has_room = in_flight <= MAX_DECODED_BYTES;
+        let copy = || {
+            let envelope = Envelope { format: FORMAT, now, request_id, command: command.clone() };
+            Arc::new(DecodedCommand(Box::new((envelope, annotations))))
+        };
+        let decoded = (has_room && command.round_trips()).then(copy);
         // The command holds its permit until it is resolved, even if the caller is cancelled.
-        let attempt = rt::SpawnOnDrop::new(
-            self.clone().write_with_retry(EncodedCommand(bytes.into()), permit),
-        );
+        let attempt = rt::SpawnOnDrop::new(self.clone().write_with_retry(write, decoded, permit));
         tokio::select! {
             biased;
             result = attempt => result,
@@ -216,9 +226,13 @@ impl Proposer {
     /// deduplicates by request ID.
     async fn write_with_retry(
         self,
-        write: EncodedCommand,
+        mut write: EncodedCommand,
+        decoded: Option<Arc<DecodedCommand>>,
         permit: OwnedSemaphorePermit,
     ) -> Result<Reply, ProposeError> {
+        if let Some(decoded) = &decoded {
+            write.attach(decoded);
+        }
         let deadline = rt::now() + LEADER_TIMEOUT;
         let mut was_discarded = false;
         let result = loop {
@@ -238,6 +252,7 @@ impl Proposer {
             }
             rt::sleep_until(rt::now() + RETRY_INTERVAL).await;
         };
+        drop(decoded);
         drop(permit);
         result
     }

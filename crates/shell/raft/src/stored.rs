@@ -180,7 +180,7 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, RecordDecodeError> {
     let payload = match payload {
         StoredPayload::Blank => EntryPayload::Blank,
         StoredPayload::Command(envelope) => {
-            EntryPayload::Normal(EncodedCommand(envelope[..].into()))
+            EntryPayload::Normal(EncodedCommand::new(envelope[..].into()))
         }
         StoredPayload::Servers(servers) => EntryPayload::Membership(servers.into_membership()?),
     };
@@ -234,7 +234,7 @@ mod tests {
         let payload = prop_oneof![
             Just(EntryPayload::Blank),
             prop::collection::vec(any::<u8>(), 0..300)
-                .prop_map(|bytes| EntryPayload::Normal(EncodedCommand(bytes.into()))),
+                .prop_map(|bytes| EntryPayload::Normal(EncodedCommand::new(bytes.into()))),
             servers.prop_map(|servers| {
                 let nodes: BTreeMap<u64, ServerInfo> = servers
                     .into_iter()
@@ -310,7 +310,7 @@ mod tests {
             b"\x01\x82\xa2id\x82\xa4term\x03\xa5index\x2a\xa7payload\x81\xa7Command\xc4\x02hi";
         let entry = Entry {
             log_id: log_id(3, 42),
-            payload: EntryPayload::Normal(EncodedCommand(b"hi"[..].into())),
+            payload: EntryPayload::Normal(EncodedCommand::new(b"hi"[..].into())),
         };
         assert_eq!(encode_entry(&entry), recorded);
         assert_eq!(decode_entry(recorded), Ok(entry));

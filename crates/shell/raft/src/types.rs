@@ -1,11 +1,14 @@
 //! The openraft type configuration. These types are not exposed outside the crate.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, Weak},
+};
 
 use openraft::{alias, vote::leader_id_std};
 use openraft_rt::deterministic_rng::DeterministicRng;
 use serde::{Deserialize, Serialize};
-use state::Reply;
+use state::{Annotations, Envelope, EnvelopeError, Reply};
 
 use crate::identity::ServerInfo;
 
@@ -35,10 +38,55 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(alias::CommittedLeaderIdOf::<TypeConfig>::new(term), index)
 }
 
-/// An encoded [`state::Envelope`], shared by the log, the state machine and readers. `Debug` shows
+/// The content of an [`EncodedCommand`]. It is boxed, because the weak references of cached log
+/// entries keep this struct's own memory allocated.
+pub(crate) struct DecodedCommand(pub(super) Box<(Envelope, Annotations)>);
+
+impl DecodedCommand {
+    pub(crate) fn envelope(&self) -> &Envelope {
+        &self.0.0
+    }
+}
+
+/// An encoded [`Envelope`], shared by the log, the state machine and readers. `Debug` shows
 /// only its length, because commands contain secrets.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EncodedCommand(pub(super) Arc<[u8]>);
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct EncodedCommand(pub(super) Arc<[u8]>, #[serde(skip)] Weak<DecodedCommand>);
+
+impl EncodedCommand {
+    pub(crate) const fn new(bytes: Arc<[u8]>) -> Self {
+        Self(bytes, Weak::new())
+    }
+
+    /// Makes [`Self::decode`] return `decoded` for as long as the caller holds it. It must be
+    /// identical to the result of decoding the bytes, which is what other servers apply.
+    pub(crate) fn attach(&mut self, decoded: &Arc<DecodedCommand>) {
+        self.1 = Arc::downgrade(decoded);
+    }
+
+    pub(crate) fn decode(&self) -> Result<Arc<DecodedCommand>, EnvelopeError> {
+        let from_bytes = || Envelope::decode_annotated(&self.0).map(Box::new);
+        let Some(attached) = self.1.upgrade() else {
+            return Ok(Arc::new(DecodedCommand(from_bytes()?)));
+        };
+        // Other commands were attached after decoding, and may hold a NaN, which equals nothing.
+        debug_assert!(
+            !attached.envelope().command.round_trips()
+                || from_bytes().is_ok_and(|it| it == attached.0),
+            "the attached command differs from its log entry"
+        );
+        Ok(attached)
+    }
+}
+
+impl PartialEq for EncodedCommand {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0
+    }
+}
+
+impl Eq for EncodedCommand {}
 
 impl fmt::Debug for EncodedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

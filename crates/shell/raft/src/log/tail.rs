@@ -123,7 +123,7 @@ mod tests {
     fn entry(index: u64, bytes: usize) -> Entry {
         Entry {
             log_id: log_id(1, index),
-            payload: EntryPayload::Normal(EncodedCommand(vec![7; bytes].into())),
+            payload: EntryPayload::Normal(EncodedCommand::new(vec![7; bytes].into())),
         }
     }
 

@@ -18,7 +18,10 @@ use simulated_disk::{Crash, Image, SimulatedDisk};
 
 fn entry(index: u64, bytes: usize) -> Entry {
     let text: Vec<u8> = index.to_be_bytes().into_iter().cycle().take(bytes).collect();
-    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(EncodedCommand(text.into())) }
+    Entry {
+        log_id: log_id(1, index),
+        payload: EntryPayload::Normal(EncodedCommand::new(text.into())),
+    }
 }
 
 fn start_log_store(disk: DiskLog) -> LogStore {

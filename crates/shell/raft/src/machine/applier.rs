@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use metrics::Metrics;
 use openraft::{EntryPayload, storage::ApplyResponder};
-use state::{Command, Envelope, EnvelopeError, Store, Touched};
+use state::{Command, EnvelopeError, Store, Touched};
 
 use crate::{
     failure::HealthTracker,
@@ -12,7 +12,7 @@ use crate::{
     history::History,
     published::Publisher,
     rt::{self, channel::oneshot},
-    types::{EncodedCommand, Entry, LogId, Outcome, StoredMembership, TypeConfig},
+    types::{DecodedCommand, EncodedCommand, Entry, LogId, Outcome, StoredMembership, TypeConfig},
     version::StoreVersion,
 };
 
@@ -80,13 +80,14 @@ impl Applier {
         }
     }
 
-    /// Returns `true` if the entry is cheap enough to apply inline.
-    pub(super) fn can_apply_inline(entry: &Entry) -> bool {
-        match &entry.payload {
+    /// Decodes an entry that is small enough to apply inline. The entry is not decoded again while
+    /// the caller holds the result.
+    pub(super) fn decode_if_small(entry: &mut Entry) -> Option<Arc<DecodedCommand>> {
+        match &mut entry.payload {
             EntryPayload::Normal(write) if write.0.len() <= MAX_INLINE_BYTES => {
-                Envelope::decode(&write.0).is_ok_and(|envelope| envelope.command.is_cheap())
+                write.decode().ok().inspect(|decoded| write.attach(decoded))
             }
-            _ => false,
+            _ => None,
         }
     }
 
@@ -168,7 +169,7 @@ impl Applier {
         touched: &mut Vec<Touched>,
     ) -> io::Result<Outcome> {
         let started_at = rt::now();
-        let (mut envelope, annotations) = Envelope::decode_annotated(&write.0).map_err(|error| {
+        let decoded = write.decode().map_err(|error| {
             // Omit the decoder's message, which may quote a secret.
             let cause = match error {
                 EnvelopeError::Damaged(_) => "it is corrupt".to_owned(),
@@ -180,15 +181,19 @@ impl Applier {
             let text = format!("committed log entry {index} cannot be applied: {cause}; entries cannot be skipped, so this server has stopped applying the log");
             self.health.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
+        let (envelope, annotations) = &*decoded.0;
         if let Some(first_attempt) = annotations.first_attempt_index
             && self.store.may_have_evicted(envelope.request_id, first_attempt)
         {
             return Ok(Outcome::ReplyEvicted);
         }
-        if rt::PlantedBug::DoubleApply.is_planted() {
+        let applied = if rt::PlantedBug::DoubleApply.is_planted() {
+            let mut envelope = envelope.clone();
             envelope.request_id.0 ^= id.index;
-        }
-        let applied = self.store.apply_annotated(id.index, &envelope, &annotations);
+            self.store.apply_annotated(id.index, &envelope, annotations)
+        } else {
+            self.store.apply_annotated(id.index, envelope, annotations)
+        };
         let took = rt::now().saturating_duration_since(started_at);
         self.metrics.measure("raft.fsm.apply", took);
         if let Some(series) = fsm_series(&envelope.command) {

@@ -32,7 +32,10 @@ fn put_entry(index: u64, key: &str) -> Entry {
 }
 
 fn raw_entry(index: u64, bytes: Vec<u8>) -> Entry {
-    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(EncodedCommand(bytes.into())) }
+    Entry {
+        log_id: log_id(1, index),
+        payload: EntryPayload::Normal(EncodedCommand::new(bytes.into())),
+    }
 }
 
 async fn apply(
@@ -61,6 +64,26 @@ fn machine() -> StateMachine {
 fn machine_on_disk(directory: &Path) -> StateMachine {
     let (snapshots, version) = Snapshots::open(directory).unwrap();
     StateMachine::start(version, snapshots, HealthTracker::default(), state::APPLY_VERSION).unwrap()
+}
+
+#[test]
+fn entry_reuses_its_decoded_command_without_keeping_it_alive() {
+    let mut entry = put_entry(1, "a");
+    let decoded = Applier::decode_if_small(&mut entry).unwrap();
+    let EntryPayload::Normal(write) = entry.payload else { unreachable!() };
+    assert!(Arc::ptr_eq(&write.decode().unwrap(), &decoded));
+    let released = Arc::into_inner(decoded).unwrap();
+    assert_eq!(write.decode().unwrap().envelope(), released.envelope());
+}
+
+#[cfg(debug_assertions)]
+#[test]
+#[should_panic(expected = "differs from its log entry")]
+fn detects_an_attached_command_that_differs() {
+    let other = Applier::decode_if_small(&mut put_entry(1, "b")).unwrap();
+    let EntryPayload::Normal(mut write) = put_entry(1, "a").payload else { unreachable!() };
+    write.attach(&other);
+    drop(write.decode());
 }
 
 #[tokio::test]

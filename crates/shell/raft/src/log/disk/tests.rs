@@ -26,7 +26,7 @@ fn entry(index: u64, term: u64) -> Entry {
     let text = vec![term as u8; 30 + (index * 37 % 400) as usize];
     Entry {
         log_id: log_id(term, index),
-        payload: EntryPayload::Normal(EncodedCommand(text.into())),
+        payload: EntryPayload::Normal(EncodedCommand::new(text.into())),
     }
 }
 
