@@ -20,6 +20,15 @@ use crate::{
 };
 
 impl Command {
+    /// Returns `true` for frequent commands that any caller may send if ACLs are disabled, which
+    /// saves building their [`Self::required_permissions`].
+    pub const fn is_unrestricted_without_acls(&self) -> bool {
+        matches!(
+            self,
+            Self::Register(_) | Self::Deregister(_) | Self::KvPut { .. } | Self::KvDelete { .. }
+        )
+    }
+
     /// Returns the permissions that the command requires, given the current `store`. Overwriting a
     /// service under a new name requires permission on both names.
     pub fn required_permissions(&self, store: &Store) -> Required {

@@ -133,7 +133,7 @@ impl Executor {
             self.acl.authorize_spellings(caller, &identity, &required, extent)?;
             confinement::check_command(&identity, command)?;
             self.authorize_export(caller, command)?;
-        } else {
+        } else if !command.is_unrestricted_without_acls() {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
             // not depend on stored data, so an empty store suffices.
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;

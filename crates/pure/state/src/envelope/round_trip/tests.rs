@@ -252,6 +252,16 @@ fn decodes_identically(command: &Command, annotations: &Annotations) -> bool {
 
 proptest! {
     #[test]
+    fn unrestricted_commands_require_no_kind_of_caller(state: u64) {
+        let store = crate::Store::default();
+        let commands = Source { state, ..Source::default() }.commands();
+        for command in commands.iter().filter(|it| it.is_unrestricted_without_acls()) {
+            let required = command.required_permissions(&store);
+            prop_assert!(required.check(&model::Caller::ANONYMOUS, &|_| true).is_ok());
+        }
+    }
+
+    #[test]
     fn predicts_whether_a_command_decodes_identically(state: u64) {
         let mut source = Source { state, ..Source::default() };
         for command in source.commands() {
