@@ -72,7 +72,7 @@ impl Executor {
         &self,
         caller: &Caller,
         submission: Submission,
-        request: LeaderRequest,
+        request: Box<LeaderRequest>,
     ) -> Result<Served, RpcError> {
         let is_outdated = request.effect() == Effect::Deduplicated
             && self.replica.store().may_have_evicted(submission.id, submission.known_index);
@@ -90,12 +90,12 @@ impl Executor {
         &self,
         caller: &Caller,
         submission: Submission,
-        request: LeaderRequest,
+        request: Box<LeaderRequest>,
     ) -> Result<LeaderResponse, RpcError> {
         // The rarer requests are boxed, because this future is copied for each forwarded command.
-        Ok(match request {
-            LeaderRequest::Command(command) => {
-                LeaderResponse::Command(self.commit_command(caller, submission, &command).await?)
+        Ok(match *request {
+            LeaderRequest::Command(ref command) => {
+                LeaderResponse::Command(self.commit_command(caller, submission, command).await?)
             }
             LeaderRequest::Txn(operations) => {
                 LeaderResponse::Txn(Box::pin(self.run_txn(caller, submission, operations)).await?)
@@ -280,12 +280,12 @@ impl Executor {
         &self,
         caller: &Caller,
         submission: Submission,
-        request: LeaderRequest,
+        request: Box<LeaderRequest>,
     ) -> Result<LeaderResponse, RpcError> {
         if self.replica.store().may_have_evicted(submission.id, submission.known_index) {
             return Err(raft::ProposeError::ReplyEvicted.into());
         }
-        let (is_command, credential) = match &request {
+        let (is_command, credential) = match &*request {
             LeaderRequest::Operation(operation) => (false, operation.one_time_credential()),
             request => (matches!(request, LeaderRequest::Command(_)), None),
         };

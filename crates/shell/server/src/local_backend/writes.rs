@@ -105,11 +105,14 @@ impl LocalBackend {
         Box::pin(self.submit(caller, LeaderRequest::ServerHealth)).await?.into_health()
     }
 
-    /// Serves [`SUBMIT`] with one attempt.
+    /// Serves [`SUBMIT`] with one attempt. The request is boxed, because each nested future would
+    /// otherwise reserve space for it.
     pub(crate) async fn serve(
         &self,
         peer: &rpc::Peer,
-        Forwarded { credentials, submission, may_relay, mut request }: Forwarded<LeaderRequest>,
+        Forwarded { credentials, submission, may_relay, mut request }: Forwarded<
+            Box<LeaderRequest>,
+        >,
     ) -> Result<Served, RpcError> {
         request.validate(self.replica.options().kv_max_value_size)?;
         let caller = &credentials.into_caller(peer);
@@ -171,7 +174,7 @@ impl LocalBackend {
     ) -> Result<LeaderResponse, RpcError> {
         let submission = self.new_submission();
         if self.leads_alone().await? {
-            return self.executor.execute(caller, submission, request).await;
+            return self.executor.execute(caller, submission, Box::new(request)).await;
         }
         Box::pin(self.hold(caller, submission, request, None)).await
     }
@@ -217,7 +220,8 @@ impl LocalBackend {
     ) -> Result<Served, Failure> {
         match leader {
             Leader::Local => {
-                Ok(Box::pin(self.executor.lead(caller, submission, request.clone())).await?)
+                let request = Box::new(request.clone());
+                Ok(Box::pin(self.executor.lead(caller, submission, request)).await?)
             }
             Leader::Remote(address) => {
                 let credentials = self.forwarder.credentials(caller);

@@ -35,7 +35,7 @@ impl<R: ServerRoute> RemoteWrites<R> {
         caller: &Caller,
         command: Command,
     ) -> Result<Accepted, RpcError> {
-        self.submit(caller, LeaderRequest::Command(command)).await?.into_accepted()
+        self.submit(caller, &LeaderRequest::Command(command)).await?.into_accepted()
     }
 
     pub(crate) async fn operate(
@@ -43,7 +43,7 @@ impl<R: ServerRoute> RemoteWrites<R> {
         caller: &Caller,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
-        self.submit(caller, LeaderRequest::Operation(operation)).await?.into_outcome()
+        self.submit(caller, &LeaderRequest::Operation(operation)).await?.into_outcome()
     }
 
     pub(crate) async fn transact(
@@ -53,7 +53,7 @@ impl<R: ServerRoute> RemoteWrites<R> {
         consistency: Consistency,
     ) -> Result<TxnResponse, RpcError> {
         if operations.iter().any(TxnOperation::is_write) {
-            return self.submit(caller, LeaderRequest::Txn(operations)).await?.into_txn();
+            return self.submit(caller, &LeaderRequest::Txn(operations)).await?.into_txn();
         }
         let credentials = self.forwarder.credentials(caller);
         self.read(READ_TXN, &ReadTxn { credentials, operations, consistency }).await
@@ -69,14 +69,14 @@ impl<R: ServerRoute> RemoteWrites<R> {
         &self,
         caller: &Caller,
     ) -> Result<ClusterStatus, RpcError> {
-        self.submit(caller, LeaderRequest::RaftConfiguration).await?.into_status()
+        self.submit(caller, &LeaderRequest::RaftConfiguration).await?.into_status()
     }
 
     pub(crate) async fn server_health(
         &self,
         caller: &Caller,
     ) -> Result<Vec<ServerHealth>, RpcError> {
-        self.submit(caller, LeaderRequest::ServerHealth).await?.into_health()
+        self.submit(caller, &LeaderRequest::ServerHealth).await?.into_health()
     }
 
     pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {
@@ -117,9 +117,9 @@ impl<R: ServerRoute> RemoteWrites<R> {
     async fn submit(
         &self,
         caller: &Caller,
-        request: LeaderRequest,
+        request: &LeaderRequest,
     ) -> Result<LeaderResponse, RpcError> {
-        let (submission, request) = (Submission::new(self.route.known_index()), &request);
+        let submission = Submission::new(self.route.known_index());
         let hold = |submission: Submission| {
             let send = move |server, attempt| async move {
                 let credentials = self.forwarder.credentials(caller);
