@@ -24,6 +24,9 @@ const FORMAT_VERSION: u8 = 1;
 /// five levels deep.
 const MAX_DEPTH: usize = 100;
 
+/// Capacity that fits a vote, a log ID, or an entry without its command, in bytes.
+const RECORD_CAPACITY: usize = 64;
+
 /// Error decoding a stored record. The message never quotes the input, because the input may
 /// contain secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,7 +42,12 @@ pub(crate) enum RecordDecodeError {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    let mut bytes = vec![FORMAT_VERSION];
+    encode_with_capacity(value, RECORD_CAPACITY)
+}
+
+fn encode_with_capacity<T: Serialize>(value: &T, capacity: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(capacity);
+    bytes.push(FORMAT_VERSION);
     // Serializing plain structs to memory cannot fail.
     let written = rmp_serde::encode::write_named(&mut bytes, value);
     debug_assert!(written.is_ok(), "plain structs serialize");
@@ -171,7 +179,9 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
         EntryPayload::Normal(write) => StoredPayload::Command(Bytes::new(&write.0)),
         EntryPayload::Membership(membership) => StoredPayload::Servers(membership.into()),
     };
-    encode(&StoredEntry { id: (&entry.log_id).into(), payload })
+    let command_bytes = if let StoredPayload::Command(bytes) = &payload { bytes.len() } else { 0 };
+    let stored = StoredEntry { id: (&entry.log_id).into(), payload };
+    encode_with_capacity(&stored, RECORD_CAPACITY + command_bytes)
 }
 
 /// Decodes an entry written by [`encode_entry`].

@@ -26,6 +26,9 @@ const SEEK_POINT_INTERVAL: u64 = 64 << 10;
 /// scans the unused space.
 const PREALLOCATION_BYTES: u64 = 64 << 10;
 
+/// Initial size of a frame's buffer, in bytes. A batch of small commands fits.
+const FRAME_CAPACITY: usize = 8 << 10;
+
 /// The log's metadata records.
 pub(super) type MetadataRecords = BTreeMap<MetadataKey, Arc<[u8]>>;
 
@@ -193,7 +196,7 @@ impl Segment {
         &self,
         items: impl IntoIterator<Item = Item<'a>>,
     ) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(FRAME_CAPACITY);
         frame::write(&mut bytes, self.salt, self.next_frame, items)?;
         Ok(bytes)
     }
