@@ -253,16 +253,14 @@ impl RandomAccessFile for LogFile {
         self.0.sync_data()
     }
 
-    #[cfg(target_os = "linux")]
+    /// Writes the zeros. `fallocate` only reserves blocks, so the first sync of each block would
+    /// also have to write file system metadata.
     fn preallocate(&self, Range { start, end }: Range<u64>) {
         // Ignore errors, because preallocation is only an optimization. If the disk is full, the
         // next write reports it.
-        let _ = rustix::fs::fallocate(
-            &*self.0,
-            rustix::fs::FallocateFlags::empty(),
-            start,
-            end - start,
-        );
+        let Ok(length) = self.len() else { return };
+        let start = start.max(length);
+        let _ = self.0.write_all_at(&vec![0; end.saturating_sub(start) as usize], start);
     }
 
     fn drop_page_cache(&self) {

@@ -263,7 +263,6 @@ fn single_commit_has_small_overhead() {
     assert_eq!(length() - before, entry + 21, "one frame, in one write");
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn small_commits_use_preallocated_space_and_survive_crash() {
     let directory = tempfile::tempdir().unwrap();
