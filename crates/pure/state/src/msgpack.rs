@@ -56,7 +56,34 @@ struct Sink<'a> {
     stream: Option<&'a mut dyn Write>,
 }
 
+// Not inlined, to limit code size: these are called for every field of every type.
 impl Sink<'_> {
+    #[inline(never)]
+    fn push(&mut self, byte: u8) -> io::Result<()> {
+        if self.buffer.len() == self.buffer.capacity() {
+            return self.append_when_full(&[byte]);
+        }
+        self.buffer.push(byte);
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if bytes.len() > self.buffer.capacity() - self.buffer.len() {
+            return self.append_when_full(bytes);
+        }
+        self.buffer.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn append_when_full(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.drain()?;
+        self.buffer.extend_from_slice(bytes);
+        Ok(())
+    }
+
     fn drain(&mut self) -> io::Result<()> {
         if let Some(stream) = &mut self.stream {
             stream.write_all(&self.buffer)?;
@@ -71,14 +98,13 @@ impl Write for Sink<'_> {
         self.write_all(bytes).map(|()| bytes.len())
     }
 
-    // Not inlined, to limit code size: it is called for every field of every type.
-    #[inline(never)]
+    #[inline]
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.buffer.len() + bytes.len() > WRITE_BUFFER_BYTES {
-            self.drain()?;
+        // Every value starts with a one-byte marker, which needs no call to `memcpy`.
+        match *bytes {
+            [byte] => self.push(byte),
+            _ => self.append(bytes),
         }
-        self.buffer.extend_from_slice(bytes);
-        Ok(())
     }
 
     fn flush(&mut self) -> io::Result<()> {
