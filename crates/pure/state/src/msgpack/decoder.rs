@@ -18,11 +18,13 @@ pub(super) const MAX_DEPTH: usize = 300;
 pub(super) struct Decoder<'a> {
     tokens: Tokens<'a>,
     depth: usize,
+    /// Names of the current struct's remaining fields. They only speed up reading a name.
+    fields: &'static [&'static str],
 }
 
 impl<'a> Decoder<'a> {
     pub(super) fn new(tokens: Tokens<'a>) -> Self {
-        Self { tokens, depth: 0 }
+        Self { tokens, depth: 0, fields: &[] }
     }
 
     fn enter(&mut self, remaining: u32) -> Result<Items<'_, 'a>, Error> {
@@ -30,7 +32,8 @@ impl<'a> Decoder<'a> {
             return Err(Error::DepthLimitExceeded);
         }
         self.depth += 1;
-        Ok(Items { decoder: self, remaining })
+        let outer_fields = std::mem::take(&mut self.fields);
+        Ok(Items { decoder: self, remaining, outer_fields })
     }
 
     fn enter_array(&mut self) -> Result<Items<'_, 'a>, Error> {
@@ -47,7 +50,11 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn read_str(&mut self) -> Result<&str, Error> {
+    #[inline(never)]
+    fn read_name(&mut self) -> Result<&str, Error> {
+        if let Some(name) = self.tokens.next_among(&mut self.fields) {
+            return Ok(name);
+        }
         match self.tokens.next()? {
             Token::Str(text) => Ok(text),
             _ => Err(mismatch_error("a string")),
@@ -144,13 +151,16 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         self.enter_map()?.read(|items| visitor.visit_map(items))
     }
 
+    #[inline(never)]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.deserialize_map(visitor)
+        let items = self.enter_map()?;
+        items.decoder.fields = fields;
+        items.read(|items| visitor.visit_map(items))
     }
 
     #[inline(never)]
@@ -164,7 +174,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_str(self.read_str()?)
+        visitor.visit_str(self.read_name()?)
     }
 
     serde::forward_to_deserialize_any! {
@@ -177,6 +187,7 @@ struct Items<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     /// Number of elements, pairs or variant values that have not been read.
     remaining: u32,
+    outer_fields: &'static [&'static str],
 }
 
 impl<'a> Items<'_, 'a> {
@@ -184,6 +195,7 @@ impl<'a> Items<'_, 'a> {
     fn read<T>(mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let value = visit(&mut self);
         self.decoder.depth -= 1;
+        self.decoder.fields = self.outer_fields;
         if self.remaining > 0 && value.is_ok() {
             Err(mismatch_error("fewer values"))
         } else {
@@ -263,9 +275,9 @@ impl<'de> de::VariantAccess<'de> for &mut Items<'_, '_> {
 
     fn struct_variant<V: Visitor<'de>>(
         self,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.variant_data()?.deserialize_map(visitor)
+        self.variant_data()?.deserialize_struct("", fields, visitor)
     }
 }

@@ -49,6 +49,22 @@ impl<'a> Tokens<'a> {
         Ok(Marker::from_u8(byte))
     }
 
+    /// Consumes the next token if it is a short, buffered string that is among `names`, and skips
+    /// `names` past it. This is cheaper than validating the string as UTF-8.
+    pub(super) fn next_among(
+        &mut self,
+        names: &mut &'static [&'static str],
+    ) -> Option<&'static str> {
+        let (marker, rest) = self.window.get(self.position..)?.split_first()?;
+        let Marker::FixStr(length) = Marker::from_u8(*marker) else { return None };
+        let text = rest.get(..usize::from(length))?;
+        let mut remaining = names.iter();
+        let name = *remaining.find(|name| name.as_bytes() == text)?;
+        *names = remaining.as_slice();
+        self.position += 1 + name.len();
+        Some(name)
+    }
+
     pub(super) fn next(&mut self) -> Result<Token<'_>, Error> {
         let [byte] = self.take_array()?;
         Ok(match Marker::from_u8(byte) {
