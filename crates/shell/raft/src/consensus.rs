@@ -86,8 +86,9 @@ impl Consensus {
     ///
     /// # Errors
     /// Only [`ProposeError::TooLarge`], [`ProposeError::Encode`], [`ProposeError::NotLeader`],
-    /// [`ProposeError::Failed`], [`ProposeError::Busy`] and [`ProposeError::TooNew`] guarantee that
-    /// nothing was written. After any other error, the command may still be applied.
+    /// [`ProposeError::Failed`], [`ProposeError::Busy`], [`ProposeError::TooNew`] and
+    /// [`ProposeError::Unreadable`] guarantee that nothing was written. After any other error, the
+    /// command may still be applied.
     pub async fn propose(
         &self,
         request: RequestId,

@@ -61,6 +61,11 @@ pub enum ProposeError {
     },
     #[error(transparent)]
     Encode(#[from] EnvelopeError),
+    /// The command's log entry would not decode. Nothing was written.
+    #[error(
+        "the request has a value that cannot be stored; check for deeply nested values and for keys that start with \"$serde_json::\""
+    )]
+    Unreadable,
     /// Another server is the leader. Nothing was written.
     #[error("this server is not the leader; the leader is {leader}")]
     NotLeader { leader: String },

@@ -111,11 +111,17 @@ impl Proposer {
         let write = EncodedCommand::new(bytes.into());
         let in_flight = self.in_flight_capacity as usize - self.in_flight.available_permits();
         let has_room = in_flight <= MAX_DECODED_BYTES;
-        let copy = || {
-            let envelope = Envelope { format: FORMAT, now, request_id, command: command.clone() };
-            Arc::new(DecodedCommand(Box::new((envelope, annotations))))
+        let decoded = if command.round_trips() {
+            has_room.then(|| {
+                let envelope =
+                    Envelope { format: FORMAT, now, request_id, command: command.clone() };
+                Arc::new(DecodedCommand(Box::new((envelope, annotations))))
+            })
+        } else {
+            // Decode before writing, because an unreadable entry would stop every server.
+            let decoded = write.decode().map_err(|_| ProposeError::Unreadable)?;
+            has_room.then_some(decoded)
         };
-        let decoded = (has_room && command.round_trips()).then(copy);
         // The command holds its permit until it is resolved, even if the caller is cancelled.
         let attempt = rt::SpawnOnDrop::new(self.clone().write_with_retry(write, decoded, permit));
         tokio::select! {

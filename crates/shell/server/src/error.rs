@@ -144,6 +144,7 @@ impl From<ProposeError> for RpcError {
             ProposeError::NoLeader | ProposeError::Unconfirmed { .. } | ProposeError::Stopped => {
                 Self::OutcomeUnknown(message)
             }
+            ProposeError::Unreadable => Self::InvalidRequest(message),
             // Another attempt cannot resolve an evicted reply.
             ProposeError::ReplyEvicted | ProposeError::Encode(_) => Self::Internal(message),
         }

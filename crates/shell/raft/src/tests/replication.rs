@@ -110,6 +110,23 @@ async fn write_is_bounded_when_a_quorum_responds_but_does_not_sync() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rejects_a_command_whose_entry_would_not_decode() {
+    let cluster = Cluster::of_three().await;
+    let leader = cluster.server(cluster.leader().await);
+    let rows = serde_json::json!({
+        "scope": {"partition": "default", "peer": ""},
+        "node": {"Node": "n"},
+        "service": {"Service": "web"},
+    });
+    let mut rows: model::catalog::Registration = serde_json::from_value(rows).unwrap();
+    let reserved = serde_json::json!({"$serde_json::private::RawValue": 1});
+    rows.service.as_mut().unwrap().proxy.config.insert("x".to_owned(), reserved);
+    let error = leader.propose(rt::request_id(), state::Command::Register(rows)).await.unwrap_err();
+    assert!(matches!(error, ProposeError::Unreadable), "{error}");
+    put(&leader, "key", 1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn retry_is_applied_once_or_reports_an_unknown_outcome() {
     let cluster = Cluster::of_three().await;
     let first = cluster.server(cluster.leader().await);
