@@ -86,7 +86,16 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, KeyPosi
         Format::Json => hcl::parse_repeated_json(text)?,
     };
     match value {
-        Value::Object(root) => Ok((root, positions)),
+        Value::Object(root) => {
+            for (name, value) in &root {
+                model::free_form::check(value).map_err(|cause| {
+                    let (line, column) =
+                        positions.position(name).map_or((1, 1), |at| (at.line, at.column));
+                    HclError { line, column, message: cause.to_string(), kind: HclErrorKind::Other }
+                })?;
+            }
+            Ok((root, positions))
+        }
         other => Err(HclError {
             line: 1,
             column: 1,

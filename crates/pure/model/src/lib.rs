@@ -63,6 +63,7 @@ pub mod connect;
 pub mod coordinate;
 pub mod envoy_extension;
 pub mod event;
+pub mod free_form;
 pub mod import_quota;
 pub mod intention;
 pub mod join;

@@ -8,11 +8,12 @@ mod tokens;
 
 use std::io::{self, Read, Write};
 
+use model::free_form::{self, Unstorable};
 use rmp_serde::{decode::Error, encode::Error as EncodeError};
 use serde::{Serialize, de::DeserializeOwned};
 
 use decoder::Decoder;
-use tokens::Tokens;
+use tokens::{Token, Tokens};
 
 /// Size of the write buffer for streams, in bytes.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
@@ -47,6 +48,27 @@ pub(crate) fn write_to<T: Serialize>(to: &mut dyn Write, value: &T) -> io::Resul
         other => io::Error::other(other),
     })?;
     sink.flush()
+}
+
+/// Returns the first violation of the [`free_form`] limits in an encoded value.
+pub(crate) fn find_unstorable(bytes: &[u8]) -> Result<Option<Unstorable>, Error> {
+    scan(&mut Tokens::from_bytes(bytes), free_form::MAX_DEPTH, false)
+}
+
+fn scan(tokens: &mut Tokens<'_>, levels: usize, is_key: bool) -> Result<Option<Unstorable>, Error> {
+    let (items, is_map) = match tokens.next()? {
+        Token::Str(free_form::RESERVED_KEY) if is_key => return Ok(Some(Unstorable::ReservedKey)),
+        Token::Array(_) | Token::Map(_) if levels == 0 => return Ok(Some(Unstorable::TooDeep)),
+        Token::Array(length) => (u64::from(length), false),
+        Token::Map(length) => (2 * u64::from(length), true),
+        _ => return Ok(None),
+    };
+    for item in 0..items {
+        if let Some(problem) = scan(tokens, levels - 1, is_map && item & 1 == 0)? {
+            return Ok(Some(problem));
+        }
+    }
+    Ok(None)
 }
 
 /// Write buffer. If `stream` is set, the buffer is drained into it when full; otherwise the buffer

@@ -4,20 +4,24 @@
 //! request validates it too, because a leader of an earlier release checks less.
 //!
 //! These rules do not read the store, and never run on a log entry, so changing one needs no apply
-//! version. They must accept everything that agents of the previous release send. Rules that
-//! [`crate::Store::apply`] enforces are part of the log's meaning, and stay there.
+//! version. They must accept everything that agents of the previous release send, within the limits
+//! of [`free_form`]. Rules that [`crate::Store::apply`] enforces are part of the log's meaning, and
+//! stay there.
 
 use std::collections::BTreeSet;
 
 use model::{
     ConfigEntry, KvEntry, Scope, Str, TxnOperation,
     agent::{validate_instance, validate_instance_meta},
+    catalog::Registration,
     envoy_extension::validate_arguments,
+    free_form,
     peering::validate_group,
     txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
 };
+use serde::Serialize;
 
-use crate::{AclCommand, Command};
+use crate::{AclCommand, Command, msgpack};
 
 /// Maximum number of peerings whose tunnels one mesh gateway holds.
 const MAX_SITES: usize = 10_000;
@@ -43,12 +47,7 @@ impl Command {
     #[allow(clippy::match_same_arms, reason = "each group has its own reason to have no rule")]
     pub fn validate(&mut self, max_value_size: Option<usize>) -> Result<(), ValidationError> {
         match self {
-            Self::Register(registration) => {
-                require_local(&registration.scope)?;
-                // Service metadata is not validated, because earlier releases accepted any metadata
-                // and clients rely on that.
-                registration.service.as_ref().map_or(Ok(()), validate_instance).map_err(invalid)
-            }
+            Self::Register(registration) => validate_registration(registration),
             Self::Deregister(deregistration) => {
                 require_local(&deregistration.scope)?;
                 require_field("node", &deregistration.node)
@@ -63,6 +62,7 @@ impl Command {
             Self::ConfigPut { tenancy, entry, .. } => {
                 entry.set_tenancy(tenancy);
                 entry.normalize().map_err(invalid)?;
+                validate_storable(&*entry)?;
                 validate_extensions(entry)
             }
             Self::ServiceExportPut { export, .. } => {
@@ -73,6 +73,7 @@ impl Command {
             Self::PartitionPut { partition, .. } => partition.validate().map_err(invalid),
             Self::NamespacePut { namespace, .. } => {
                 namespace.validate().map_err(invalid)?;
+                validate_storable(&*namespace)?;
                 reject(namespace.acl_problem())
             }
             // The leader builds these commands itself. As plain commands they would bypass the
@@ -163,6 +164,27 @@ impl Command {
     }
 }
 
+/// Applies the limits of [`free_form`] to every list and map in `value`. It encodes the value, so
+/// frequent writes check their fields directly instead.
+pub fn validate_storable(value: &impl Serialize) -> Result<(), ValidationError> {
+    let bytes = msgpack::write(Vec::new(), value).map_err(invalid)?;
+    msgpack::find_unstorable(&bytes).map_err(invalid)?.map_or(Ok(()), |it| Err(invalid(it)))
+}
+
+fn validate_registration(registration: &Registration) -> Result<(), ValidationError> {
+    require_local(&registration.scope)?;
+    check_free_form(registration).map_err(invalid)?;
+    // Service metadata is not validated, because earlier releases accepted any metadata
+    // and clients rely on that.
+    registration.service.as_ref().map_or(Ok(()), validate_instance).map_err(invalid)
+}
+
+fn check_free_form(rows: &Registration) -> Result<(), free_form::Unstorable> {
+    free_form::check_node(&rows.node)?;
+    rows.service.as_ref().map_or(Ok(()), free_form::check_service)?;
+    rows.checks.iter().try_for_each(free_form::check_health_check)
+}
+
 fn validate_membership(group: Option<&str>) -> Result<(), ValidationError> {
     group.map_or(Ok(()), validate_group).map_err(invalid)
 }
@@ -207,14 +229,22 @@ pub fn validate_txn_operation(
         TxnOperation::Kv(KvVerb::DeleteTree, entry) => validate_value_size(entry, max_value_size),
         TxnOperation::Kv(_, entry) => validate_kv_entry(entry, max_value_size),
         TxnOperation::Service(Set | Cas, node, service) => {
+            free_form::check_service(service).map_err(invalid)?;
             validate_instance(service).map_err(invalid)?;
             validate_instance_meta(node, service).map_err(ValidationError::Invalid)
         }
         TxnOperation::DestroySession(_, id) => require_field("ID", id),
-        // These operations select a stored row, or are checked when they are applied.
-        TxnOperation::Service(Get | Delete | DeleteCas, ..)
-        | TxnOperation::Node(Get | Set | Cas | Delete | DeleteCas, _)
-        | TxnOperation::Check(Get | Set | Cas | Delete | DeleteCas, _) => Ok(()),
+        // These operations select a stored row, or are checked when they are applied. Even a row
+        // that only selects is written to the log.
+        TxnOperation::Service(Get | Delete | DeleteCas, _, service) => {
+            free_form::check_service(service).map_err(invalid)
+        }
+        TxnOperation::Node(Get | Set | Cas | Delete | DeleteCas, node) => {
+            free_form::check_node(node).map_err(invalid)
+        }
+        TxnOperation::Check(Get | Set | Cas | Delete | DeleteCas, check) => {
+            free_form::check_health_check(check).map_err(invalid)
+        }
     }
 }
 

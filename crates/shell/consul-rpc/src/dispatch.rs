@@ -284,8 +284,12 @@ impl Dispatcher {
 /// Returns the map that holds the token and the other common fields, and rejects a request whose
 /// token, datacenter or tenancy would otherwise be read as the default.
 fn common_fields<'b>(method: &str, mut bytes: &'b [u8]) -> Result<Value<'b>, Error> {
-    let read = |input: &mut &'b [u8]| {
-        Value::read_bounded(input, MAX_REQUEST_ITEMS).map_err(|_| Error::from("malformed request"))
+    let read = |input: &mut &'b [u8]| -> Result<Value<'b>, Error> {
+        let value = Value::read_bounded(input, MAX_REQUEST_ITEMS).map_err(|_| {
+            Error::from("malformed request: invalid, too large or nested too deeply")
+        })?;
+        value.check_keys().map_err(|cause| Error::from(cause.to_string()))?;
+        Ok(value)
     };
     let body = match (read(&mut bytes)?, method) {
         // These bodies are nested msgpack: the entry's kind, followed by the request.
@@ -319,6 +323,14 @@ fn common_fields<'b>(method: &str, mut bytes: &'b [u8]) -> Result<Value<'b>, Err
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejects_the_reserved_key() {
+        let request = |key: &str| [&b"\x81\xa1a\x81\xbe"[..], key.as_bytes(), &[1_u8][..]].concat();
+        let is_accepted = |key: &str| common_fields("Catalog.Register", &request(key)).is_ok();
+        assert!(is_accepted(&"k".repeat(30)));
+        assert!(!is_accepted(model::free_form::RESERVED_KEY));
+    }
 
     #[test]
     fn reference_page_lists_each_method_once() {

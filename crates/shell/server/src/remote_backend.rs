@@ -240,12 +240,16 @@ impl RemoteBackend {
                 | Command::NamespaceDelete { .. }
         );
         self.upstream.write_rate.record();
-        let accepted = self.upstream.supervise(self.writes.command(caller, command)).await?;
+        let accepted = {
+            // Pinned here, because `supervise` reserves space for its argument twice.
+            let write = std::pin::pin!(self.writes.command(caller, command));
+            self.upstream.supervise(write).await?
+        };
         if changes_acls || changes_tenancies {
             self.tokens.expire_all();
         }
         if changes_tenancies {
-            self.view.refresh().await;
+            Box::pin(self.view.refresh()).await;
         }
         Ok(accepted)
     }

@@ -27,6 +27,15 @@ fn settings_record_path_value_and_origin() {
 }
 
 #[test]
+fn rejects_values_that_might_not_be_read_back() {
+    let error = |config: &str| {
+        parse_error(&["service { proxy { config { ", config, " } } }"].concat(), Format::Hcl)
+    };
+    assert!(error(r#"a { "$serde_json::private::RawValue" = 1 }"#).contains("is reserved"));
+    assert!(error(&["a {".repeat(30), "}".repeat(30)].concat()).contains("deeper than 48"));
+}
+
+#[test]
 fn escapes_newline_in_unknown_key() {
     let text = parse_error(r#"{"a\nb": 1}"#, Format::Json);
     assert!(text.contains("* invalid config key a\\nb"), "{text}");

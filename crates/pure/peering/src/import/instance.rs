@@ -8,6 +8,7 @@ use model::catalog::{
     CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights,
     validate_ports,
 };
+use model::free_form::RESERVED_KEY;
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str};
 use state::MAX_IMPORT_BYTES;
 use wire::Message;
@@ -143,7 +144,7 @@ impl InstanceReader<'_> {
         row.weights = weights(service.weights);
         row.enable_tag_override = service.enable_tag_override;
         for (tag, value) in service.tagged_addresses {
-            if tag != model::catalog::VIRTUAL_IP_TAG {
+            if tag != model::catalog::VIRTUAL_IP_TAG && tag != RESERVED_KEY {
                 let port = self.convert_port(value.port, "Service.TaggedAddresses.Port")?;
                 let address = ServiceAddress { address: value.address.into(), port };
                 row.tagged_addresses.insert(tag.into(), address);
@@ -283,6 +284,8 @@ fn connect(connect: pb::ServiceConnect) -> Connect {
     }
 }
 
-fn into_str_map(map: BTreeMap<String, String>) -> BTreeMap<Str, Str> {
+/// Omits the [`RESERVED_KEY`], because rejecting it would block the service's other instances.
+fn into_str_map(mut map: BTreeMap<String, String>) -> BTreeMap<Str, Str> {
+    map.remove(RESERVED_KEY);
     map.into_iter().map(|(key, value)| (key.into(), value.into())).collect()
 }

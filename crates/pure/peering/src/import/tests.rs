@@ -87,6 +87,17 @@ fn qualified_name_keeps_namespace_and_drops_partition() {
 }
 
 #[test]
+fn instance_is_imported_without_the_reserved_key() {
+    let key = model::free_form::RESERVED_KEY;
+    let mut sent = entry("n", "w");
+    service_mut(&mut sent).meta = [key, "kept"].map(|it| (it.to_owned(), String::new())).into();
+    service_mut(&mut sent).tagged_addresses.insert(key.to_owned(), ServiceAddress::default());
+    let imported = import_entries(vec![sent]).expect("sound");
+    let service = &imported.instances[0].service;
+    assert_eq!((service.meta.len(), service.tagged_addresses.len()), (1, 0));
+}
+
+#[test]
 fn lowercases_namespaces() {
     let payload = payload(vec![entry("n", "w")]);
     let imported = decode_service("east/Team/web", &payload, &local_names()).expect("sound");

@@ -75,7 +75,11 @@ pub(crate) fn import_consul_snapshot(
     for (kind, encoded) in &deferred {
         match *kind {
             kinds::CA_ROOT | kinds::CA_PROVIDER | kinds::CA_CONFIG => {
-                import.ca.add(*kind, consul_snapshot::decode(encoded)?);
+                let record = consul_snapshot::decode(encoded)?;
+                record.check_keys().map_err(|cause| {
+                    ArchiveError::Unconvertible(format!("the CA cannot be restored: {cause}"))
+                })?;
+                import.ca.add(*kind, record);
             }
             _ => import.import_encoded(*kind, encoded)?,
         }
@@ -177,6 +181,15 @@ impl SnapshotImport<'_> {
     }
 
     fn import_record(&mut self, kind: u8, value: &Value<'_>) -> Result<(), String> {
+        // Skip the whole record, because the key could be a condition, such as a bound claim.
+        let keys = match kind {
+            kinds::REGISTER => {
+                ["Service", "Check"].iter().try_for_each(|it| value.field(it).check_keys())
+            }
+            kinds::ACL_AUTH_METHOD | kinds::PREPARED_QUERY => value.check_keys(),
+            _ => Ok(()),
+        };
+        keys.map_err(|cause| cause.to_string())?;
         let description = match kind {
             kinds::REGISTER => return self.import_registration(value),
             kinds::SESSION => return self.import_session(value),

@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use model::Str;
+use model::{
+    Str,
+    free_form::{RESERVED_KEY, Unstorable},
+};
 use serde_json::{Map, Number, json};
 
 /// The input is not valid msgpack or protobuf.
@@ -212,6 +215,21 @@ impl<'b> Value<'b> {
 
     fn lossy_text(&self) -> Str {
         String::from_utf8_lossy(self.bytes().unwrap_or_default()).into()
+    }
+
+    /// Fails if a map, at any depth, has the [`RESERVED_KEY`].
+    pub fn check_keys(&self) -> Result<(), Unstorable> {
+        match self {
+            Self::List(items) => items.iter().try_for_each(Self::check_keys),
+            Self::Map(fields) => fields.iter().try_for_each(|(key, value)| {
+                if *key == RESERVED_KEY.as_bytes() {
+                    Err(Unstorable::ReservedKey)
+                } else {
+                    value.check_keys()
+                }
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the name of a text field, at any depth, that is not valid UTF-8.

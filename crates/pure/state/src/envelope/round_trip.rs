@@ -10,15 +10,9 @@
 //!
 //! To list another kind, first add it to the generator in the tests.
 
-use model::{CheckServiceNode, HealthCheck, Node, NodeService};
-use serde_json::{Map, Value};
+use model::{CheckServiceNode, HealthCheck, Node, NodeService, free_form};
 
 use crate::{Command, service_patch::ServicePatch};
-
-/// Maximum nesting depth of free-form JSON, far below the limit of the decoder.
-const MAX_JSON_DEPTH: usize = 32;
-
-const RESERVED_KEY_PREFIX: &str = "$serde_json::";
 
 impl Command {
     /// Returns `true` if this command's log entry is known to decode to an identical command.
@@ -53,35 +47,16 @@ fn node_round_trips(node: &Node) -> bool {
 }
 
 fn service_round_trips(service: &NodeService) -> bool {
-    let proxy = &service.proxy;
-    let mut objects = std::iter::once(&proxy.config)
-        .chain(proxy.upstreams.iter().map(|upstream| &upstream.config))
-        .chain(proxy.envoy_extensions.iter().filter_map(|it| it.arguments.as_ref()));
     !service.partition.is_empty()
         && !service.namespace.is_empty()
         && service.meta.round_trips()
-        && objects.all(|object| object_round_trips(object, 0))
+        && free_form::check_service(service).is_ok()
 }
 
 fn check_round_trips(check: &HealthCheck) -> bool {
     !check.partition.is_empty()
         && !check.namespace.is_empty()
-        && object_round_trips(&check.definition, 0)
-}
-
-fn object_round_trips(object: &Map<String, Value>, depth: usize) -> bool {
-    object.iter().all(|(key, value)| {
-        !key.starts_with(RESERVED_KEY_PREFIX) && value_round_trips(value, depth + 1)
-    })
-}
-
-fn value_round_trips(value: &Value, depth: usize) -> bool {
-    match value {
-        _ if depth > MAX_JSON_DEPTH => false,
-        Value::Array(items) => items.iter().all(|item| value_round_trips(item, depth + 1)),
-        Value::Object(object) => object_round_trips(object, depth),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => true,
-    }
+        && free_form::check_health_check(check).is_ok()
 }
 
 #[cfg(test)]

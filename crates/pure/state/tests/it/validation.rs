@@ -1,12 +1,16 @@
 //! Tests which commands and transactions a client may submit.
 
-use model::{TxnOperation, txn::MAX_OPERATIONS};
+use model::{
+    TxnOperation,
+    free_form::{MAX_DEPTH, RESERVED_KEY, Unstorable},
+    txn::{CatalogVerb, MAX_OPERATIONS},
+};
 use serde_json::{Value, json};
 use state::{
     Command, Reply, Store,
     validation::{
         ValidationError::{Invalid, TooLarge},
-        validate_txn,
+        validate_storable, validate_txn,
     },
 };
 
@@ -52,6 +56,28 @@ fn accepts_every_sample_except_those_that_the_leader_builds() {
         .collect();
     let names = ["PeeringDelete", "SessionCreate", "Txn"];
     assert_eq!(errors, names.map(|name| format!("{name} cannot be sent as a plain command")));
+}
+
+#[test]
+fn rejects_free_form_values_that_might_not_be_read_back() {
+    let nested = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!({"a": inner}));
+    for (config, problem) in [
+        (nested(MAX_DEPTH), None),
+        (json!({"a": RESERVED_KEY}), None),
+        (nested(MAX_DEPTH + 1), Some(Unstorable::TooDeep)),
+        (json!({"a": [{"b": 1, RESERVED_KEY: "1"}]}), Some(Unstorable::ReservedKey)),
+    ] {
+        let expected = problem.map(|it| Invalid(it.to_string()));
+        assert_eq!(validate_storable(&config).err(), expected);
+        let row = with(service(), "Proxy", json!({"Config": config}));
+        let mut write: Command = serde_json::from_value(register("", &row)).unwrap();
+        assert_eq!(write.validate(None).err(), expected);
+        for verb in [CatalogVerb::Set, CatalogVerb::Delete] {
+            let row = serde_json::from_value(row.clone()).unwrap();
+            let operations = [TxnOperation::Service(verb, "n".into(), row)];
+            assert_eq!(validate_txn(&operations, None).err(), expected);
+        }
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Body;
+use model::free_form::{self, RESERVED_KEY, Unstorable};
 use serde_json::Value;
 use syntax::{
     decoder::{self, Fields, Problem, is_spelling_of},
@@ -135,6 +136,8 @@ pub(crate) enum BodyError {
     /// The body is not UTF-8.
     #[error("{0} at line {line} column {column}", line = .0.line, column = .0.column)]
     Encoding(EncodingError),
+    #[error(transparent)]
+    Unstorable(#[from] Unstorable),
     /// An unrecognized key.
     #[error("json: unknown field {key:?}{}", suggestion.map_or_else(String::new, |suggestion| format!("; did you mean {suggestion}?")))]
     UnknownField {
@@ -165,7 +168,21 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, BodyError> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(BodyError::Empty);
     }
-    serde_json::from_slice(bytes).or_else(|error| parse_lenient(bytes, error))
+    if spells_reserved_key(bytes) {
+        return Err(Unstorable::ReservedKey.into());
+    }
+    let value = serde_json::from_slice(bytes).or_else(|error| parse_lenient(bytes, error))?;
+    free_form::check(&value)?;
+    Ok(value)
+}
+
+/// Finds the unescaped [`RESERVED_KEY`] before the parser can interpret it.
+fn spells_reserved_key(bytes: &[u8]) -> bool {
+    if !bytes.contains(&b'$') {
+        return false;
+    }
+    let (text, key) = (String::from_utf8_lossy(bytes), format!("\"{RESERVED_KEY}\""));
+    text.split(key.as_str()).skip(1).any(|rest| rest.trim_start().starts_with(':'))
 }
 
 /// Retries parsing JSON that is not plain UTF-8: it has a BOM, is UTF-16, contains a lone
@@ -210,6 +227,10 @@ pub(crate) fn decode<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut Fields<'_, '_>) -> T,
 ) -> Result<T, BodyError> {
+    // `decode_json` may not call `parse`, which limits the depth.
+    if bytes.iter().filter(|byte| matches!(**byte, b'{' | b'[')).count() > free_form::MAX_DEPTH {
+        return Ok(decoder::decode(&parse(bytes)?, read)?);
+    }
     decoder::decode_json(bytes, parse, read)
 }
 
@@ -237,6 +258,20 @@ mod tests {
         );
         let near = r#"json: unknown field "PeerNmae"; did you mean PeerName?"#;
         assert_eq!(decode_peer_name(r#"{"PeerNmae":1}"#), Err(near.to_owned()));
+    }
+
+    #[test]
+    fn rejects_values_that_might_not_be_read_back() {
+        let error = |body: &str| decode_peer_name(body).unwrap_err();
+        for body in [
+            r#"{"a": {"$serde_json::private::RawValue" : "1"}}"#,
+            r#"{"a": 1, "\u0024serde_json::private::RawValue": 1}"#,
+        ] {
+            assert_eq!(error(body), Unstorable::ReservedKey.to_string());
+        }
+        let deep = ["[".repeat(49), "]".repeat(49)].concat();
+        assert_eq!(error(&deep), Unstorable::TooDeep.to_string());
+        assert!(parse(br#"{"a": "$serde_json::private::RawValue"}"#).is_ok());
     }
 
     #[test]

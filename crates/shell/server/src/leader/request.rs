@@ -5,7 +5,7 @@ use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{
     Accepted, Command, RequestId,
-    validation::{ValidationError, validate_txn},
+    validation::{ValidationError, validate_storable, validate_txn},
 };
 
 use crate::{
@@ -149,8 +149,9 @@ impl LeaderRequest {
         match self {
             Self::Command(command) => command.validate(Some(max_value_size)),
             Self::Txn(operations) => validate_txn(operations, Some(max_value_size)),
-            // Operations validate their own parameters.
-            Self::Operation(_) | Self::RaftConfiguration | Self::ServerHealth => Ok(()),
+            // Operations apply their other rules when they run.
+            Self::Operation(operation) => validate_storable(&*operation),
+            Self::RaftConfiguration | Self::ServerHealth => Ok(()),
         }
     }
 

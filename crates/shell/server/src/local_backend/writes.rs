@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use model::{Caller, TxnOperation};
 use raft::rt;
-use state::{Accepted, Command, validation::validate_txn};
+use state::{
+    Accepted, Command,
+    validation::{validate_storable, validate_txn},
+};
 
 use super::LocalBackend;
 use crate::{
@@ -53,6 +56,7 @@ impl LocalBackend {
         caller: &Caller,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
+        validate_storable(&operation)?;
         if self.leads_alone().await? {
             return self.executor.run_operation(caller, rt::request_id(), operation).await;
         }

@@ -43,6 +43,7 @@ impl<R: ServerRoute> RemoteWrites<R> {
         caller: &Caller,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
+        state::validation::validate_storable(&operation)?;
         self.submit(caller, &LeaderRequest::Operation(operation)).await?.into_outcome()
     }
 

@@ -109,6 +109,7 @@ impl SnapshotImport<'_> {
 
     /// Decodes an entry, without the unsupported fields that it can safely lose.
     fn decode_entry(&mut self, kind: &str, fields: &mut Json) -> Result<ConfigEntry, String> {
+        model::free_form::check_keys(fields).map_err(|cause| cause.to_string())?;
         let mut problems = match ConfigEntry::decode(fields) {
             Err(DecodeError::Problems(problems)) => problems,
             other => return other.map_err(|error| error.to_string()),

@@ -13,7 +13,7 @@ use model::{
     },
 };
 use proptest::{prop_assert, prop_assert_eq, proptest};
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::*;
 use crate::{Annotations, Envelope, FORMAT, RequestId};

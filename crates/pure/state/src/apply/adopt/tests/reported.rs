@@ -218,6 +218,18 @@ fn numbers_beyond_our_types_are_changed_without_a_loss() {
 }
 
 #[test]
+fn instance_with_the_reserved_key_is_skipped_and_named() {
+    let config = json!({"a": {"b": 1, "$serde_json::private::RawValue": "1"}});
+    let Restored { store, losses, .. } = import_records(&[
+        on_node("Address", &json!("10.0.0.1")),
+        on_node("Service", &json!({"ID": "p", "Service": "p", "Proxy": {"Config": config}})),
+        on_node("Service", &json!({"ID": "db", "Service": "db"})),
+    ]);
+    assert_starts(&losses, &["skipped: the service instance p of service p of node n: the key"]);
+    assert_eq!(store.services.rows.len(), 1);
+}
+
+#[test]
 fn unreadable_instances_are_named_and_a_skipped_check_counts_as_critical() {
     let nested = (0..70).fold(json!(1), |inner, _| json!({"a": inner}));
     let check = json!({"Node": "n", "CheckID": "c", "ServiceID": "db", "Notes": 1});
