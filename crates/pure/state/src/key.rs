@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 /// `("a\0", …)` < `("ab", …)`.
 const PART_TERMINATOR: [u8; 2] = [0, 1];
 const ESCAPED_NUL: [u8; 2] = [0, 0xff];
+/// Maximum size of a key that is assembled on the stack, in bytes. It fits a `u8`.
+const STACK_BYTES: usize = 7 * SCAN_BYTES;
+/// Number of bytes that are searched for NUL at a time, which the compiler vectorizes.
+const SCAN_BYTES: usize = 32;
 
 /// A row key: a tuple of strings. Each part has a terminator, so `("a", "bc")` and `("ab", "c")`
 /// are different keys.
@@ -23,6 +27,28 @@ impl Key {
     /// Builds the prefix of all keys that start with `parts` and whose next part starts with
     /// `partial`.
     pub fn with_partial(parts: &[&str], partial: &str) -> Self {
+        Self::without_escapes(parts, partial).unwrap_or_else(|| Self::escaped(parts, partial))
+    }
+
+    /// Builds a key with one allocation. Returns `None` if it is long or a part contains NUL.
+    fn without_escapes(parts: &[&str], partial: &str) -> Option<Self> {
+        let mut buffer = [u8::MAX; STACK_BYTES];
+        let mut free = buffer.as_mut_slice();
+        for part in parts {
+            free.split_off_mut(..part.len())?.copy_from_slice(part.as_bytes());
+            free.split_off_mut(..PART_TERMINATOR.len())?.copy_from_slice(&PART_TERMINATOR);
+        }
+        free.split_off_mut(..partial.len())?.copy_from_slice(partial.as_bytes());
+        let size = STACK_BYTES - free.len();
+        let mut zeros = 0_u8;
+        for chunk in buffer.as_chunks::<SCAN_BYTES>().0.iter().take(size.div_ceil(SCAN_BYTES)) {
+            zeros = chunk.iter().fold(zeros, |sum, byte| sum.wrapping_add(u8::from(*byte == 0)));
+        }
+        // Each terminator has one NUL.
+        (usize::from(zeros) == parts.len()).then(|| Self(buffer[..size].into()))
+    }
+
+    fn escaped(parts: &[&str], partial: &str) -> Self {
         let size = parts.iter().map(|part| part.len() + PART_TERMINATOR.len()).sum::<usize>()
             + partial.len();
         let mut bytes = Vec::with_capacity(size);
@@ -194,6 +220,14 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn key_built_on_the_stack_equals_the_escaped_key(
+            parts in prop::collection::vec("[\0-z]{0,80}", 0..6), partial in "[\0-z]{0,40}",
+        ) {
+            let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+            prop_assert_eq!(Key::with_partial(&parts, &partial), Key::escaped(&parts, &partial));
+        }
+
         #[test]
         fn encoding_preserves_order_and_parts(
             a in prop::collection::vec("[\0-c]{0,3}", 2),

@@ -18,8 +18,8 @@ use crate::{
     ApplyError, Key, Reply, Store,
     apply_version::ENCODING_HINTS_VERSION,
     keys::{
-        IndexKeys, check_key, check_key_from_instance_index, index_keys, instance_checks_prefix,
-        mesh_destination, node_key, service_key,
+        IndexKeys, check_key, check_key_from_instance_index, fold_case, index_keys,
+        instance_checks_prefix, mesh_destination, node_key, service_key,
     },
 };
 
@@ -67,10 +67,13 @@ fn ensure_check_services_exist(
     new: Option<&NodeService>,
     checks: &[HealthCheck],
 ) -> Result<(), ApplyError> {
-    let new = new.map(|service| service_key(scope, node, &service.namespace, &service.id));
     for check in checks.iter().filter(|check| !check.service_id.is_empty()) {
+        let id = fold_case(&check.service_id);
+        if new.is_some_and(|new| new.namespace == check.namespace && fold_case(&new.id) == id) {
+            continue;
+        }
         let key = service_key(scope, node, &check.namespace, &check.service_id);
-        if new.as_ref() != Some(&key) && store.services.get(&key).is_none() {
+        if store.services.get(&key).is_none() {
             return Err(unknown_service_error(check));
         }
     }
