@@ -172,7 +172,7 @@ impl InstanceReader<'_> {
         let mut id = distinct_check_id(id, &service.id);
         // The store keys checks by node and ID. Without the prefix, another instance on the node
         // could take over a failing check, and this one would look healthy.
-        let prefix = format!("{}:", service.id.to_lowercase());
+        let prefix = [service.id.to_lowercase().as_str(), ":"].concat();
         if !check.service_id.is_empty() && !id.to_lowercase().starts_with(&prefix) {
             id = format!("{prefix}{id}").into();
         }

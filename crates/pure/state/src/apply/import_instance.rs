@@ -8,7 +8,10 @@ use std::{
 
 use model::{
     CheckServiceNode, HealthCheck, Indexed, Node, NodeService, PeerName, Scope, ServiceName, Str,
-    catalog::VIRTUAL_IP_TAG, import_quota::ImportUsage, peering::Peering, tenancy::default_name,
+    catalog::VIRTUAL_IP_TAG,
+    import_quota::ImportUsage,
+    peering::Peering,
+    tenancy::{DEFAULT, default_name},
 };
 
 use super::{catalog, transaction::Transaction};
@@ -31,6 +34,21 @@ impl ImportTarget {
     pub(super) fn of(peering: &Peering) -> Self {
         let scope = Scope::peer(&peering.partition, &peering.name);
         Self { scope, peer_name: peering.name.clone() }
+    }
+
+    /// Returns an upper bound on the charge of a received instance of the service `name`.
+    pub(super) fn charge(
+        &self,
+        namespace: &Str,
+        name: &ServiceName,
+        received: &CheckServiceNode,
+    ) -> ImportUsage {
+        let CheckServiceNode { node, service, checks } = received;
+        // Apart from the keys, the name is the only charged field that `normalize` rewrites.
+        if service.service != *name {
+            return self.normalize(namespace, name, received).charge();
+        }
+        charge_rows(&self.scope, namespace, node, service, checks.iter().map(|check| &**check))
     }
 
     /// Rewrites a received instance of the service `name` with the local names.
@@ -143,18 +161,8 @@ impl ImportedInstance<'_> {
 
     /// Returns the charge of all rows, which is an upper bound on [`Self::growth`].
     pub(super) fn charge(&self) -> ImportUsage {
-        let copied = copied_bytes(&self.service.service, &self.service.tags);
-        let checks = self.checks.values().map(|check| {
-            let key = self.check_key(check);
-            if check.service_id.is_empty() {
-                check.charge(&key)
-            } else {
-                check_charge(check, &key, copied)
-            }
-        });
-        checks
-            .fold(self.node.charge(&self.node_key()), ImportUsage::plus)
-            .plus(self.service.charge(&self.service_key()))
+        let Self { scope, node, service, checks } = self;
+        charge_rows(scope, &service.namespace, node, service, checks.values())
     }
 
     /// Returns the amount by which [`Self::put`] would raise the peer's usage.
@@ -176,6 +184,26 @@ impl ImportedInstance<'_> {
         keys.retain(|key| key.parts().last().is_none_or(|id| !self.checks.contains_key(id)));
         keys
     }
+}
+
+fn charge_rows<'c>(
+    scope: &Scope,
+    namespace: &str,
+    node: &Node,
+    service: &NodeService,
+    checks: impl Iterator<Item = &'c HealthCheck>,
+) -> ImportUsage {
+    let copied = copied_bytes(&service.service, &service.tags);
+    let checks = checks.map(|check| {
+        if check.service_id.is_empty() {
+            check.charge(&check_key(scope, &node.node, DEFAULT, &check.check_id))
+        } else {
+            check_charge(check, &check_key(scope, &node.node, namespace, &check.check_id), copied)
+        }
+    });
+    checks
+        .fold(node.charge(&node_key(scope, &node.node)), ImportUsage::plus)
+        .plus(service.charge(&service_key(scope, &node.node, namespace, &service.id)))
 }
 
 /// Compares a row with the stored one, after giving it the same Raft indexes.

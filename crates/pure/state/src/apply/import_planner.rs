@@ -192,6 +192,15 @@ impl ImportPlanner {
     ) -> (ServicePatch, ImportUsage) {
         let ImportedService { namespace, name, instances, .. } = service;
         let mut patch = ServicePatch::empty(namespace, name);
+        patch.removed_node_checks = self.stale_node_checks(service);
+        let scope = &self.target.scope;
+        let prefix = name_prefix(scope, namespace, name);
+        // Fast path: a new service has no rows to compare or to remove.
+        if self.store.services_by_name.range(&prefix).next().is_none() {
+            patch.upserts.clone_from(instances);
+            let charges = instances.iter().map(|row| self.target.charge(namespace, name, row));
+            return (patch, charges.fold(ImportUsage::default(), ImportUsage::plus));
+        }
         let mut received = BTreeSet::new();
         let mut rewritten = BTreeSet::new();
         let mut charge = ImportUsage::default();
@@ -203,19 +212,16 @@ impl ImportPlanner {
                 patch.upserts.push(row.clone());
             }
         }
-        let scope = &self.target.scope;
         let candidates: BTreeSet<Key> = if let Some(removed) = removed {
             let keys = removed.iter().map(|(node, id)| service_key(scope, node, namespace, id));
             let services = &self.store.services;
             keys.filter(|key| services.get(key).is_some_and(|row| row.service.matches(name)))
                 .collect()
         } else {
-            let prefix = name_prefix(scope, namespace, name);
             let stored = self.store.services_by_name.range(&prefix);
             stored.filter_map(|(key, _)| service_key_from_name_index(key)).collect()
         };
         patch.removed = candidates.difference(&received).filter_map(node_and_id).collect();
-        patch.removed_node_checks = self.stale_node_checks(service);
         (patch, charge)
     }
 

@@ -226,7 +226,9 @@ fn added_instances_equal_plain_writes() {
             stream.sequence -= 1;
             let mut tx = Transaction::new(&mut plain);
             for row in &upserts {
-                target.normalize(&service.namespace, &service.name, row).put(&mut tx).unwrap();
+                let rows = target.normalize(&service.namespace, &service.name, row);
+                assert_eq!(target.charge(&service.namespace, &service.name, row), rows.charge());
+                rows.put(&mut tx).unwrap();
             }
             let mut expected = tx.touched;
             record_changes(&mut plain, &mut expected);
