@@ -390,7 +390,7 @@ impl Link {
         match request::classify(request, self.remote_id.as_deref(), self.exporter.subscriptions()) {
             Ok(request::RequestKind::Subscription(resource)) => {
                 let abilities = request.abilities.unwrap_or_default();
-                self.exporter.subscribe(resource, &abilities, &request.stored);
+                self.exporter.subscribe(resource, &abilities, StoredServices::decode(request));
                 self.inquiries.is_supported |= abilities.inquiries;
                 self.quota.is_supported |= abilities.quotas;
                 self.status.peer_accepts_tunnel |= abilities.tunnels;

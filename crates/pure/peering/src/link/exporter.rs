@@ -105,7 +105,12 @@ impl Exporter {
     /// Handles a subscription by scheduling all resources of the subscribed type. The service list
     /// and the synthetic proxies are sent for a subscription to services. A subscription to the
     /// list alone sends nothing.
-    pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities, stored: &[u8]) {
+    pub(super) fn subscribe(
+        &mut self,
+        resource: Resource,
+        peer: &Abilities,
+        stored: StoredServices,
+    ) {
         self.subscriptions.insert(resource);
         self.supports_namespaces |= peer.namespaces;
         self.supports_proofs |= peer.proofs;
@@ -115,7 +120,7 @@ impl Exporter {
                 // for the flattened names that other peers receive.
                 self.supports_deltas = peer.deltas && peer.namespaces;
                 self.window.has_deltas = self.supports_deltas;
-                self.stored_at_peer = StoredServices::decode(stored);
+                self.stored_at_peer = stored;
                 self.list.invalidate_all();
                 self.gateways_are_stale = true;
                 self.proxies_are_stale = true;

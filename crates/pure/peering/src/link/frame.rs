@@ -51,17 +51,16 @@ pub(super) fn initial_frames(
         })));
     }
     frames.extend(resources.into_iter().map(|resource| {
-        request(Request {
+        let mut subscription = Request {
             peer_id: peer_id.clone(),
             resource_url: resource.url().to_owned(),
             abilities: Some(ABILITIES),
-            stored: if resource == Resource::ExportedService {
-                stored.encode()
-            } else {
-                Vec::new()
-            },
             ..Request::default()
-        })
+        };
+        if resource == Resource::ExportedService {
+            stored.encode(&mut subscription);
+        }
+        request(subscription)
     }));
     frames
 }

@@ -60,6 +60,7 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
                 resource_url,
                 error,
                 abilities: None,
+                stored_names: stored.clone(),
                 stored,
                 mismatch: None,
             })
