@@ -30,6 +30,7 @@ mod import_addition;
 mod import_budget;
 mod import_health;
 mod import_instance;
+mod import_merge;
 mod import_patch;
 pub(crate) mod import_planner;
 mod import_quota;

@@ -13,6 +13,7 @@ use model::{
 
 use crate::{
     Key,
+    key_map::KeyMap,
     table::{Row, Table, visits},
 };
 
@@ -23,7 +24,7 @@ pub(crate) struct ConfigIndex(Arc<Contents>);
 #[derive(Clone, Default)]
 struct Contents {
     /// The version of the `config` table's rows from which this index was built.
-    rows: OrdMap<Key, Row<ConfigEntry>>,
+    rows: KeyMap<Row<ConfigEntry>>,
     /// Config entries, keyed by a group key and their key in the table. Each entry is in the group
     /// of its kind. It is also in one group per service that it references, keyed by kind,
     /// partition, namespace and lowercase service name.

@@ -1,5 +1,6 @@
 //! Per-peering import state: the current epoch, and an update that is not yet published.
 
+pub(crate) mod key_order;
 pub(crate) mod prepared;
 mod staged_part;
 

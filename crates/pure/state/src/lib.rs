@@ -35,6 +35,7 @@ mod feed_history;
 mod import_state;
 mod import_usage;
 mod key;
+mod key_map;
 mod keys;
 mod migration_state;
 mod service_patch;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     FORMAT, Key, Store, TableId,
     feed_history::Histories,
+    key_map::KeyMap,
     msgpack,
     reply_cache::CachedReply,
     table::{Row, Table},
@@ -39,7 +40,7 @@ pub enum SnapshotError {
 #[serde(bound(serialize = "V: Serialize", deserialize = "V: DeserializeOwned"))]
 struct TableSnapshot<V> {
     #[serde(serialize_with = "rows::write", deserialize_with = "rows::read")]
-    rows: OrdMap<Key, Row<V>>,
+    rows: KeyMap<Row<V>>,
     #[serde(
         rename = "graves",
         serialize_with = "rows::write_tombstones",

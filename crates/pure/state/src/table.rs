@@ -5,15 +5,16 @@ mod blocks;
 
 use std::{
     ops::{Bound, Deref, DerefMut},
+    ptr,
     sync::Arc,
 };
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use blocks::{BLOCK_SIZE, Blocks};
+use blocks::{BATCH_SIZE, BLOCK_SIZE, Blocks};
 
-use crate::{Key, tables::tables};
+use crate::{Key, key_map::KeyMap, tables::tables};
 
 /// Maximum number of tombstones scanned before falling back to the block index. Small in tests.
 const MAX_SCANNED_TOMBSTONES: usize = if cfg!(test) { 4 } else { 64 };
@@ -66,7 +67,7 @@ pub(crate) struct Table<V>(Arc<Contents<V>>);
 #[derive(Debug)]
 pub(crate) struct Contents<V> {
     pub(crate) id: TableId,
-    pub(crate) rows: OrdMap<Key, Row<V>>,
+    pub(crate) rows: KeyMap<Row<V>>,
     /// Deleted keys, each with the Raft index of its deletion. Tombstones keep a range's index from
     /// decreasing when its newest row is deleted. Keys deleted together by [`Self::remove_below`]
     /// share one tombstone at their prefix.
@@ -118,18 +119,29 @@ impl<V> Clone for Contents<V> {
 
 impl<V> Table<V> {
     pub(crate) fn new(id: TableId) -> Self {
-        Self::from_parts(id, OrdMap::new(), OrdMap::new(), 0)
+        Self::from_parts(id, KeyMap::default(), OrdMap::new(), 0)
     }
 
     pub(crate) fn from_parts(
         id: TableId,
-        rows: OrdMap<Key, Row<V>>,
+        rows: KeyMap<Row<V>>,
         tombstones: OrdMap<Key, u64>,
         floor: u64,
     ) -> Self {
         let mut contents = Contents { id, rows, tombstones, floor, blocks: Blocks::default() };
         contents.rebuild_blocks();
         Self(Arc::new(contents))
+    }
+
+    /// Has the effect of [`Contents::put`] for each row. The keys must be ascending and not stored,
+    /// and no earlier change may have a higher index.
+    pub(crate) fn add_sorted(&mut self, index: u64, rows: impl Iterator<Item = (Key, Arc<V>)>) {
+        let mut rows = rows.map(|(key, value)| (key, Row { index, value })).peekable();
+        while rows.peek().is_some() {
+            let mut batch = Vec::with_capacity(BATCH_SIZE);
+            batch.extend(rows.by_ref().take(BATCH_SIZE));
+            self.add_batch(index, batch);
+        }
     }
 }
 
@@ -170,7 +182,10 @@ impl<V> Contents<V> {
     /// `from..until`.
     fn changes(&self, from: &Key, until: Option<&Key>) -> impl Iterator<Item = (&Key, u64)> {
         let range = (Bound::Included(from), until.map_or(Bound::Unbounded, Bound::Excluded));
-        let rows = self.rows.range::<_, Key>(range).map(|(key, row)| (key, row.index));
+        // Find the first row after the range, so that the scan compares no keys.
+        let end = until.and_then(|until| self.rows.range_from(until).next()).map(|(key, _)| key);
+        let rows = self.rows.range_from(from).map(|(key, row)| (key, row.index));
+        let rows = rows.take_while(move |(key, _)| end.is_none_or(|end| !ptr::eq(*key, end)));
         let tombstones = self.tombstones.range::<_, Key>(range).map(|(key, index)| (key, *index));
         rows.chain(tombstones).inspect(|_| visits::record())
     }
@@ -212,7 +227,7 @@ impl<V> Contents<V> {
         prefix: &'p Key,
         from: Key,
     ) -> impl Iterator<Item = (&'a Key, &'a Row<V>)> + use<'a, 'p, V> {
-        let rows = self.rows.range(from..).inspect(|_| visits::record());
+        let rows = self.rows.range_from(&from).inspect(|_| visits::record());
         rows.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
@@ -293,6 +308,23 @@ impl<V> Contents<V> {
         self.record_change(&key, index);
     }
 
+    fn add_batch(&mut self, index: u64, batch: Vec<(Key, Row<V>)>) {
+        let Some(((first, _), (last, _))) = batch.first().zip(batch.last()) else { return };
+        if self.tombstones.get_prev(last).is_some_and(|(deleted, _)| deleted >= first) {
+            for (key, _) in &batch {
+                self.tombstones.remove(key);
+            }
+        }
+        if batch.len() == BATCH_SIZE && self.blocks.record_batch(first, last, index) {
+            return self.rows.merge(batch);
+        }
+        let keys: Vec<Key> = batch.iter().map(|(key, _)| key.clone()).collect();
+        self.rows.merge(batch);
+        for key in &keys {
+            self.record_change(key, index);
+        }
+    }
+
     pub(crate) fn remove(&mut self, index: u64, key: &Key) -> Option<Arc<V>> {
         let row = self.rows.remove(key)?;
         self.add_tombstone(index, key);
@@ -309,7 +341,7 @@ impl<V> Contents<V> {
 
     /// Removes a row without recording a tombstone. Use this only for tables that no query reads.
     pub(crate) fn remove_untracked(&mut self, key: &Key) {
-        // Check first, because `OrdMap::remove` copies shared tree nodes even when the key is
+        // Check first, because `KeyMap::remove` copies shared tree nodes even when the key is
         // absent.
         if self.rows.contains_key(key) {
             self.rows.remove(key);

@@ -219,6 +219,10 @@ fn unregister_key(keys: &mut WatchedKeys, id: u64, key: &[u8]) {
 
 /// Removes a key, and shrinks the table once most of it is unused.
 fn remove_key(keys: &mut WatchedKeys, key: &[u8]) -> Option<Waiters> {
+    // `HashMap::remove` hashes the key even if the map is empty.
+    if keys.is_empty() {
+        return None;
+    }
     let waiters = keys.remove(key)?;
     keys.shrink_to((2 * keys.len()).max(MIN_CAPACITY));
     Some(waiters)

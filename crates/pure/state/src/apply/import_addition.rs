@@ -12,7 +12,6 @@ use model::{HealthCheck, Indexed, Scope};
 use super::{
     catalog,
     import_instance::{ImportTarget, ImportedInstance},
-    node_ids,
     transaction::Transaction,
     virtual_addresses,
 };
@@ -20,12 +19,12 @@ use crate::{
     Store,
     import_state::prepared::{PatchNames, PreparedCheck, PreparedInstance, PreparedPatch},
     import_usage::{Arithmetic, Charged},
-    keys::{IndexKeys, check_key, index_keys, instance_check_key, status_key},
+    keys::{IndexKeys, check_key, index_keys, instance_check_key, node_id_key, status_key},
     service_patch::ServicePatch,
 };
 
 /// The value of every secondary index entry, shared to save an allocation for each.
-static INDEX_ENTRY: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+pub(super) static INDEX_ENTRY: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 /// Prepares `patch`, which is `last` or a part that is published with it. The last part decides the
 /// case of the service's name.
@@ -82,6 +81,7 @@ fn prepare_instance(instance: ImportedInstance<'_>) -> PreparedInstance {
     PreparedInstance {
         index_keys: index_keys(scope, &node.node, &service),
         node_key,
+        node_id_key: node_id_key(scope, &node.id, &node.node),
         node: Arc::new(node),
         service_key,
         service: Arc::new(service),
@@ -121,7 +121,9 @@ pub(super) fn add(tx: &mut Transaction<'_>, scope: &Scope, mut instance: Prepare
         charge = charge.minus(instance.node_charge);
     } else {
         Arc::make_mut(&mut instance.node).set_indexes(index, index);
-        node_ids::index_node_id(tx, scope, None, Some(&*instance.node));
+        if let Some(key) = instance.node_id_key {
+            tx.put(|store| &mut store.nodes_by_id, key, ());
+        }
         tx.put_added(|store| &mut store.nodes, instance.node_key, instance.node);
     }
     tx.store.import_usage.add(scope, charge);

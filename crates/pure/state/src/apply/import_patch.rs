@@ -9,13 +9,13 @@ use model::{
 };
 
 use super::{
-    catalog, import_addition, import_health, import_instance::ImportTarget, import_staging,
-    peering, transaction::Transaction, virtual_addresses,
+    catalog, import_addition, import_health, import_instance::ImportTarget, import_merge,
+    import_staging, peering, transaction::Transaction, virtual_addresses,
 };
 use crate::{
     ApplyError, Key, Reply,
     import_quota::Limits,
-    import_state::{ImportState, StagedPart, prepared::PreparedPatch},
+    import_state::{ImportState, StagedPart, key_order::KeyOrder, prepared::PreparedPatch},
     import_usage::Arithmetic,
     keys::{check_key, node_key, service_key},
     service_patch::ServicePatch,
@@ -28,6 +28,13 @@ pub(super) struct OverQuota {
     pub(super) growth: ImportUsage,
     /// The change of health or address that was written instead, if any.
     pub(super) written: Option<CheckServiceNode>,
+}
+
+/// The parts that precede a patch.
+#[derive(Default)]
+pub(super) struct Staged {
+    parts: Vec<PreparedPatch>,
+    order: Option<KeyOrder>,
 }
 
 pub(super) fn stage(
@@ -58,17 +65,17 @@ pub(super) fn publish(
     if !advance_sequence(tx, id, sequence) {
         return Ok(Reply::Bool(false));
     }
-    let mut parts = Vec::new();
+    let mut staged = Staged::default();
     if staged_parts > 0 {
         let last = services.first().ok_or(ApplyError::ImportIncomplete)?;
-        for part in import_staging::take(tx.store, id, staged_parts, last)?.parts {
-            parts.push(prepare_staged(&target, &part, last).ok_or(ApplyError::ImportIncomplete)?);
-        }
+        let update = import_staging::take(tx.store, id, staged_parts, last)?;
+        staged =
+            prepare_staged(&target, &update.parts, last).ok_or(ApplyError::ImportIncomplete)?;
     }
     let limits = Limits::of(tx.store, &target.scope);
     let mut is_complete = true;
     for patch in services {
-        let staged = std::mem::take(&mut parts);
+        let staged = std::mem::take(&mut staged);
         is_complete &= patch_service(tx, &target, limits, staged, patch)?.is_empty();
     }
     Ok(Reply::Bool(is_complete))
@@ -76,11 +83,22 @@ pub(super) fn publish(
 
 fn prepare_staged(
     target: &ImportTarget,
-    part: &StagedPart,
+    staged: &[Arc<StagedPart>],
     last: &ServicePatch,
-) -> Option<PreparedPatch> {
-    part.take_prepared(&import_addition::names_of(target, last))
-        .or_else(|| Some(import_addition::prepare(target, &part.decode()?, last)))
+) -> Option<Staged> {
+    let names = import_addition::names_of(target, last);
+    let mut order = staged.last().and_then(|part| part.take_order());
+    let mut parts = Vec::new();
+    for part in staged {
+        if let Some(prepared) = part.take_prepared(&names) {
+            parts.push(prepared);
+        } else {
+            // The cached keys belong to the cached rows, which may have had other names.
+            order = None;
+            parts.push(import_addition::prepare(target, &part.decode()?, last));
+        }
+    }
+    Some(Staged { parts, order })
 }
 
 /// Records a command's sequence number. Returns `false` for a duplicate, which a retry after a
@@ -104,7 +122,7 @@ pub(super) fn patch_service(
     tx: &mut Transaction<'_>,
     target: &ImportTarget,
     limits: Limits,
-    mut parts: Vec<PreparedPatch>,
+    Staged { mut parts, order }: Staged,
     patch: &ServicePatch,
 ) -> Result<Vec<OverQuota>, ApplyError> {
     let scope = &target.scope;
@@ -114,6 +132,8 @@ pub(super) fn patch_service(
     let limits = limits.at_least_usage(tx.store, scope);
     parts.push(import_addition::prepare(target, patch, patch));
     let removed = apply_removals(tx, scope, &parts);
+    let available = limits.available(tx.store, scope);
+    import_merge::take_new(tx, scope, available, order.unwrap_or_default(), &mut parts);
     let mut over_quota = Vec::new();
     for (position, prepared) in parts.into_iter().flat_map(|part| part.upserts).enumerate() {
         let available = limits.available(tx.store, scope);

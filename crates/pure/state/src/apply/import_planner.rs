@@ -14,7 +14,7 @@ use model::{
 use super::{
     catalog,
     import_instance::ImportTarget,
-    import_patch::{self, OverQuota},
+    import_patch::{self, OverQuota, Staged},
     peering,
     transaction::Transaction,
 };
@@ -180,7 +180,7 @@ impl ImportPlanner {
         let tx = &mut Transaction::new(&mut self.store);
         // Ignore an error here. An invalid patch fails again when it is committed, and the error is
         // reported then.
-        import_patch::patch_service(tx, &self.target, self.limits, Vec::new(), patch)
+        import_patch::patch_service(tx, &self.target, self.limits, Staged::default(), patch)
             .unwrap_or_default()
     }
 

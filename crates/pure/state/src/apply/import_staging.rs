@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use super::import_merge;
 use crate::{
     ApplyError, Key, Store,
-    import_state::{StagedPart, StagedUpdate, prepared::PreparedPatch},
+    import_state::{StagedPart, StagedUpdate, key_order::KeyOrder, prepared::PreparedPatch},
     service_patch::ServicePatch,
 };
 
@@ -24,7 +25,7 @@ pub(super) fn put_part(
     id: &str,
     part: u32,
     patch: &ServicePatch,
-    prepared: PreparedPatch,
+    mut prepared: PreparedPatch,
 ) -> Result<(), ApplyError> {
     discard_abandoned(store);
     let mut update = if part == 0 {
@@ -41,7 +42,10 @@ pub(super) fn put_part(
     if others + update.bytes > MAX_TOTAL_BYTES {
         return Err(ApplyError::ImportStagingFull { limit: MAX_TOTAL_BYTES });
     }
-    let staged = StagedPart::new(patch, Some(prepared)).ok_or(ApplyError::ImportIncomplete)?;
+    let order = update.parts.last().map_or_else(|| Some(KeyOrder::default()), |it| it.take_order());
+    let order = order.and_then(|order| import_merge::stage(store, order, &mut prepared.upserts));
+    let staged =
+        StagedPart::new(patch, Some(prepared), order).ok_or(ApplyError::ImportIncomplete)?;
     update.parts.push(Arc::new(staged));
     update.staged_at = store.now;
     store.staged_imports.put(store.index, Key::of(&[id]), update);
@@ -71,9 +75,9 @@ pub(super) fn discard(store: &mut Store, id: &str) {
 /// Discards the updates of streams that ended and were not replaced, so that they do not hold the
 /// capacity of other peerings.
 pub(super) fn discard_abandoned(store: &mut Store) {
-    for (key, row) in store.staged_imports.rows.clone() {
+    for (key, row) in &store.staged_imports.rows.clone() {
         if store.now.saturating_sub(row.value.staged_at) >= IDLE_TIMEOUT_MS {
-            store.staged_imports.remove_untracked(&key);
+            store.staged_imports.remove_untracked(key);
         }
     }
 }

@@ -28,9 +28,11 @@ pub(crate) struct PreparedPatch {
 }
 
 /// The rows of one instance, without Raft indexes and the virtual IP. Their `Arc`s are unshared, so
-/// the store can complete and keep them without a copy.
+/// the store can complete and keep them without a copy. Only `node` may be shared, with an equal
+/// node of the store or of the preceding instance.
 pub(crate) struct PreparedInstance {
     pub(crate) node_key: Key,
+    pub(crate) node_id_key: Option<Key>,
     pub(crate) node: Arc<Node>,
     pub(crate) service_key: Key,
     pub(crate) service: Arc<NodeService>,

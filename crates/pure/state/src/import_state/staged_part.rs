@@ -15,7 +15,10 @@ use std::{
 use model::{ServiceName, Str};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-use super::prepared::{PatchNames, PreparedPatch};
+use super::{
+    key_order::KeyOrder,
+    prepared::{PatchNames, PreparedPatch},
+};
 use crate::{msgpack, service_patch::ServicePatch};
 
 pub(crate) struct StagedPart {
@@ -23,16 +26,23 @@ pub(crate) struct StagedPart {
     name: ServiceName,
     encoded: Box<[u8]>,
     prepared: Mutex<Option<PreparedPatch>>,
+    /// Cached like `prepared`. It covers this part and the preceding ones, and moves to the next.
+    order: Mutex<Option<KeyOrder>>,
 }
 
 impl StagedPart {
     /// Returns `None` if the patch cannot be encoded, which one from a log entry always can.
-    pub(crate) fn new(patch: &ServicePatch, prepared: Option<PreparedPatch>) -> Option<Self> {
+    pub(crate) fn new(
+        patch: &ServicePatch,
+        prepared: Option<PreparedPatch>,
+        order: Option<KeyOrder>,
+    ) -> Option<Self> {
         Some(Self {
             namespace: patch.namespace.clone(),
             name: patch.name.clone(),
             encoded: msgpack::write(Vec::new(), patch).ok()?.into(),
             prepared: Mutex::new(prepared),
+            order: Mutex::new(order),
         })
     }
 
@@ -43,6 +53,10 @@ impl StagedPart {
 
     pub(crate) fn decode(&self) -> Option<ServicePatch> {
         msgpack::read(&self.encoded).ok()
+    }
+
+    pub(crate) fn take_order(&self) -> Option<KeyOrder> {
+        self.order.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Empties the cache, and returns the prepared form if it was made for `names`.
@@ -64,7 +78,8 @@ impl Serialize for StagedPart {
 impl<'de> Deserialize<'de> for StagedPart {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let patch = ServicePatch::deserialize(from)?;
-        Self::new(&patch, None).ok_or_else(|| de::Error::custom("a staged part cannot be encoded"))
+        Self::new(&patch, None, None)
+            .ok_or_else(|| de::Error::custom("a staged part cannot be encoded"))
     }
 }
 

@@ -8,10 +8,10 @@ use serde::{
     de::{SeqAccess, Visitor},
 };
 
-use crate::{Key, table::Row};
+use crate::{Key, key_map::KeyMap, table::Row};
 
 pub(super) fn write<V: Serialize, S: Serializer>(
-    rows: &OrdMap<Key, Row<V>>,
+    rows: &KeyMap<Row<V>>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(rows.iter().map(|(key, row)| (key, row.index, &row.value)))
@@ -19,7 +19,7 @@ pub(super) fn write<V: Serialize, S: Serializer>(
 
 pub(super) fn read<'de, V: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<OrdMap<Key, Row<V>>, D::Error> {
+) -> Result<KeyMap<Row<V>>, D::Error> {
     let row = |(key, index, value): (Key, u64, Arc<V>)| (key, Row { index, value });
     deserializer.deserialize_seq(MapVisitor(row, PhantomData))
 }
@@ -39,25 +39,24 @@ pub(super) fn read_tombstones<'de, D: Deserializer<'de>>(
 
 /// Serde visitor that collects a sequence into a map, using `F` to convert each item to a key-value
 /// pair.
-struct MapVisitor<F, T>(F, PhantomData<T>);
+struct MapVisitor<F, T, M>(F, PhantomData<(T, M)>);
 
-impl<'de, F, T, V> Visitor<'de> for MapVisitor<F, T>
+impl<'de, F, T, V, M> Visitor<'de> for MapVisitor<F, T, M>
 where
     F: Fn(T) -> (Key, V),
     T: Deserialize<'de>,
-    V: Clone,
+    M: Default + Extend<(Key, V)>,
 {
-    type Value = OrdMap<Key, V>;
+    type Value = M;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a list")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-        let mut map = OrdMap::new();
+        let mut map = M::default();
         while let Some(item) = items.next_element()? {
-            let (key, value) = self.0(item);
-            map.insert(key, value);
+            map.extend([self.0(item)]);
         }
         Ok(map)
     }

@@ -15,6 +15,9 @@ use crate::Key;
 /// changes. The value is small in tests, so that every test exercises multiple blocks.
 pub(super) const BLOCK_SIZE: usize = if cfg!(test) { 8 } else { 512 };
 
+/// Number of new keys for [`Blocks::record_batch`].
+pub(super) const BATCH_SIZE: usize = BLOCK_SIZE / 2;
+
 /// Number of changes to a block between attempts to start a [`Run`]. Starting one needs a range
 /// lookup, which is wasted if the next change is to another block.
 const RUN_INTERVAL: usize = if cfg!(test) { 2 } else { 16 };
@@ -82,15 +85,7 @@ impl Blocks {
             run.changes += 1;
             return None;
         }
-        if let Some(run) = self.run.take()
-            && let Some(block) = self.by_first.get_mut(&run.first)
-        {
-            block.changes = run.changes;
-        }
-        let (first, block) = match self.by_first.get_prev(key) {
-            Some((first, block)) => (first.clone(), *block),
-            None => (Key::of(&[]), Block::default()),
-        };
+        let (first, block) = self.end_run_and_find(key);
         let changes = block.changes + 1;
         self.by_first
             .insert(first.clone(), Block { max_index: block.max_index.max(index), changes });
@@ -105,6 +100,33 @@ impl Blocks {
             return None;
         }
         Some((first, until))
+    }
+
+    /// Ends the current run, and returns the block of `key` with its first key.
+    fn end_run_and_find(&mut self, key: &Key) -> (Key, Block) {
+        if let Some(run) = self.run.take()
+            && let Some(block) = self.by_first.get_mut(&run.first)
+        {
+            block.changes = run.changes;
+        }
+        match self.by_first.get_prev(key) {
+            Some((first, block)) => (first.clone(), *block),
+            None => (Key::of(&[]), Block::default()),
+        }
+    }
+
+    /// Records [`BATCH_SIZE`] new keys from `low` to `high` by splitting their block at `high`.
+    /// Both halves have a key with the latest index, so neither is scanned. Returns `false` and
+    /// records nothing if the keys span blocks, or if their block needs a recount.
+    pub(super) fn record_batch(&mut self, low: &Key, high: &Key, index: u64) -> bool {
+        let (first, block) = self.end_run_and_find(high);
+        let changes = block.changes + BATCH_SIZE;
+        if first > *low || changes >= BLOCK_SIZE {
+            return false;
+        }
+        self.by_first.insert(first, Block { max_index: index, changes });
+        self.by_first.insert(high.clone(), Block { max_index: index, ..block });
+        true
     }
 
     /// Recomputes the block that starts at `first` from its sorted contents, and splits it if it is

@@ -1,5 +1,7 @@
 //! Tests that the Raft index computed for a key range matches the result of a full scan.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -7,6 +9,7 @@ use super::*;
 #[derive(Clone, Debug)]
 enum Change {
     Put(String),
+    AddSorted(BTreeSet<String>),
     Remove(String),
     RemoveBelow(String),
     /// Reaps tombstones that are at least this many changes old.
@@ -17,6 +20,7 @@ fn any_change() -> impl Strategy<Value = Change> {
     let name = || "[a-c]{1,4}";
     prop_oneof![
         8 => name().prop_map(Change::Put),
+        1 => prop::collection::btree_set(name(), 0..14).prop_map(Change::AddSorted),
         4 => name().prop_map(Change::Remove),
         1 => "[a-c]{0,3}".prop_map(Change::RemoveBelow),
         1 => (0..40_u64).prop_map(Change::Reap),
@@ -27,6 +31,14 @@ fn change(table: &mut Table<u64>, index: u64, change: &Change) {
     let key = |name: &str| Key::of(&["p", name]);
     match change {
         Change::Put(name) => table.put(index, key(name), index),
+        Change::AddSorted(names) => {
+            let keys = names.iter().map(|name| key(name)).filter(|key| table.get(key).is_none());
+            let keys: Vec<Key> = keys.collect();
+            table.add_sorted(index, keys.iter().map(|key| (key.clone(), Arc::new(index))));
+            for key in &keys {
+                assert!(table.get(key).is_some() && !table.tombstones.contains_key(key));
+            }
+        }
         Change::Remove(name) => drop(table.remove(index, &key(name))),
         Change::RemoveBelow(prefix) => {
             table.remove_below(index, &Key::with_partial(&["p"], prefix));

@@ -206,7 +206,12 @@ impl Applier {
             self.publisher.mark(id.index, self.store.clone());
             self.must_rescan |= raises_indexes;
         }
-        touched.extend(applied.touched);
+        // Do not copy the list of a large import, for which other commands wait.
+        if touched.is_empty() {
+            *touched = applied.touched;
+        } else {
+            touched.extend(applied.touched);
+        }
         Ok(Outcome::Reply(applied.reply))
     }
 

@@ -127,7 +127,8 @@ pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
         .store
         .acl_token_ends
         .rows
-        .range(..until)
+        .iter()
+        .take_while(|(key, _)| **key < until)
         .take(EXPIRY_BATCH_SIZE)
         .map(|(_, row)| row.value.clone())
         .collect();

@@ -292,6 +292,67 @@ fn staged_update_equals_the_whole_patch_on_every_server() {
     });
 }
 
+/// Generates up to 16 instances in any order, whose nodes repeat and may differ.
+fn any_rows(name: &'static str) -> impl Strategy<Value = Vec<CheckServiceNode>> {
+    let row =
+        (0..9_u8, 0..200_u8, any::<u8>(), 0..6_u8).prop_map(move |(node, id, bits, version)| {
+            let mut row = instance(&format!("n{node}"), name, &format!("i{id}"), "passing");
+            vary_instance(&mut row, bits);
+            if bits & 64 != 0 {
+                Arc::make_mut(&mut row.service).kind = ServiceKind::MeshGateway;
+            }
+            if version < 2 {
+                Arc::make_mut(&mut row.node).id = format!("{version:036}").into();
+            }
+            row
+        });
+    prop::collection::vec(row, 0..17)
+}
+
+#[test]
+fn merged_parts_equal_plain_writes() {
+    for_sequences((any_rows("web"), any_rows("db"), any::<bool>()), |steps| {
+        let (mut store, mut stream) = peered();
+        // Every cluster has a local service. Without one, a reload rebuilds `service_names`.
+        apply(&mut store, register("n0", "local", "local", "passing"));
+        let target = ImportTarget::of(&store.peering_by_id(stream.id).unwrap().peering);
+        let empty = ServicePatch::empty(&"default".into(), &"web".into());
+        for (rows, others, removes_stored) in steps.into_iter().take(4) {
+            let mut count = 0;
+            for part in rows.chunks(5) {
+                let patch = ServicePatch { upserts: part.to_vec(), ..empty.clone() };
+                apply(&mut store, stream.stage(count, patch));
+                count += 1;
+            }
+            // Change and remove the nodes that staging has seen.
+            let other = stream.planner(&store).plan(&whole("db", &others)).patch;
+            apply(&mut store, stream.publish(0, vec![other]));
+            if removes_stored {
+                stream.sync(&mut store, &[]);
+            }
+
+            let mut plain = store.clone();
+            import_staging::discard(&mut plain, stream.id);
+            apply(&mut plain, stream.publish(0, Vec::new()));
+            stream.sequence -= 1;
+            let mut tx = Transaction::new(&mut plain);
+            for row in &rows {
+                target.normalize(&empty.namespace, &empty.name, row).put(&mut tx).unwrap();
+            }
+            let mut expected = tx.touched;
+            record_changes(&mut plain, &mut expected);
+
+            let mut reloaded = reload(&store);
+            let publish = stream.publish(count, vec![empty.clone()]);
+            for server in [&mut store, &mut reloaded] {
+                let touched = apply(server, publish.clone()).touched;
+                assert_same_state(server, &plain);
+                assert_eq!(distinct(touched), distinct(expected.clone()));
+            }
+        }
+    });
+}
+
 fn status_in(rows: &[CheckServiceNode], wanted: &CheckServiceNode) -> Option<model::CheckStatus> {
     let row = rows.iter().find(|row| {
         row.node.node.matches(&wanted.node.node)

@@ -5,6 +5,7 @@ use crate::{
     TableId,
     apply::import_staging::{IDLE_TIMEOUT_MS, MAX_TOTAL_BYTES, MAX_UPDATE_BYTES},
     import_state::StagedUpdate,
+    key_map::handled_keys,
     msgpack,
 };
 
@@ -145,4 +146,33 @@ fn endless_updates_are_bounded_and_expire() {
     store.now += IDLE_TIMEOUT_MS;
     apply(&mut store, Command::ReapTombstones { index: 1 });
     assert!(store.staged_imports.is_unused());
+}
+
+/// Stages four parts of `size` instances, two on each node, and returns the number of keys that
+/// the publishing entry handles one by one.
+fn publication_cost(store: &mut Store, stream: &mut Stream, name: &str, size: u32) -> usize {
+    let empty = ServicePatch::empty(&"default".into(), &name.into());
+    for part in 0..4 {
+        let rows = (0..size).map(|number| {
+            let node = format!("n{}-{part}", number / 2);
+            instance(&node, name, &format!("{name}{number}"), "passing")
+        });
+        apply(store, stream.stage(part, ServicePatch { upserts: rows.collect(), ..empty.clone() }));
+        apply(store, register("local", "local", &format!("l{part}"), "passing"));
+    }
+    handled_keys::COUNT.set(0);
+    apply(store, stream.publish(4, vec![empty]));
+    let cost = handled_keys::COUNT.get();
+    assert_eq!(stream.read(store, name).len(), 4 * size as usize);
+    cost
+}
+
+#[test]
+fn publishing_new_instances_searches_for_none_of_their_keys() {
+    let [small, large] = [2, 200].map(|size| {
+        let (mut store, mut stream) = peered();
+        // The second service finds its nodes stored.
+        ["web", "db"].map(|name| publication_cost(&mut store, &mut stream, name, size))
+    });
+    assert_eq!(small, large);
 }
