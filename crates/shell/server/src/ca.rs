@@ -285,6 +285,9 @@ impl CaManager {
         // With an outdated index, a request that differs only in form succeeds as a repetition.
         let stores_form = !is_stale && store.apply_version() >= WRITTEN_CA_CONFIG_VERSION;
         let written = if stores_form { params.written.clone() } else { WrittenConfig::default() };
+        let before = ca.active_root().map(|root| root.id.clone());
+        // Release the store before waiting for a new key or for Vault.
+        drop(store);
         let changed = if ca.vault.is_none() && params.settings.vault.is_none() {
             let ca = Arc::clone(&ca);
             let now = self.replica.clock().corrected_millis();
@@ -309,7 +312,6 @@ impl CaManager {
             return Err(stale_index());
         }
         let root = ca.active_root().map(|root| root.id.clone());
-        let before = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.id.clone()));
         let roots = ca.roots.len();
         let written = self.replica.commit(request, Command::CaReplace { ca, index }).await;
         if written.map_err(|error| explain_too_large(error, roots))?.is_success() {

@@ -117,6 +117,8 @@ async fn send_keys(replica: &Replica, keyring: &StoredKeyring, agents: &mut [Sur
     let queried = agents.iter().filter(|it| !it.fetches_keys).map(|it| &*it.member);
     let registered = queried.filter(|it| is_registered(&store, it, it.address.ip()));
     let targets: BTreeMap<_, _> = registered.map(|it| (it.name.clone(), it.address)).collect();
+    // Release the store before waiting for the agents.
+    drop(store);
     if targets.is_empty() || !keyring.is_managed() {
         return;
     }

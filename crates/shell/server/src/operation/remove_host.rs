@@ -94,6 +94,9 @@ impl RemoveHost {
             removal.record = planned.or(earlier).map(Box::new);
             return Ok(removal);
         }
+        // Release the store before waiting for changes of the Raft membership.
+        let planned_at = store.index();
+        drop(store);
         if servers.iter().any(|it| it.node_id == replica.options().node_id) {
             if self.is_running && replica.consensus().configuration().len() > 1 {
                 // The request is retried at the next leader.
@@ -123,7 +126,7 @@ impl RemoveHost {
         }
         // Read the record from the store, which may have had no capacity for it.
         let record = removals::latest(&replica.store(), partition, node).cloned();
-        let record = record.filter(|it| planned.is_none() || it.index > store.index());
+        let record = record.filter(|it| planned.is_none() || it.index > planned_at);
         if planned.is_some() && record.is_none() {
             removal.unrecorded = Some(Unrecorded::TableFull);
         }

@@ -420,6 +420,8 @@ async fn open_stream_on_client(
         open.leader_address =
             source.leader_address(peerings.replica.options().advertise).to_string();
     }
+    // Release the store before waiting for the peer.
+    drop(source);
     if let Some(Payload::Open(open)) = &mut open.payload
         && let Some(remote) = &mut open.remote
         && let Some(own) = &peerings.replica.options().locality
@@ -497,6 +499,8 @@ async fn send_termination(
         // The queue has capacity, because only the `Open` message has been sent so far.
         is_sent &= outbound.try_send(Box::new(Ok(frame))).is_ok();
     }
+    // Release the store before waiting for the peer.
+    drop(exports);
     drop(outbound);
     let drained = async {
         // Read even if sending failed: an acceptor that has also deleted the peering reports that

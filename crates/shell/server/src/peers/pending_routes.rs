@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{Str, peering::PeerRoute};
 use parking_lot::Mutex;
-use state::{Command, Store};
+use state::Command;
 use uuid::Uuid;
 
 use super::streams::StreamRegistry;
@@ -69,8 +69,8 @@ impl PendingRoutes {
     }
 
     /// Removes the stored routes that are not in use. Returns `true` on success.
-    pub(super) async fn remove_unused(&self, replica: &Replica, store: &Store) -> bool {
-        let mut unused = state::peering::pending_route_ids(store);
+    pub(super) async fn remove_unused(&self, replica: &Replica) -> bool {
+        let mut unused = state::peering::pending_route_ids(&replica.store());
         unused.retain(|id| !self.0.lock().contains(id));
         for id in unused {
             if let Err(error) = replica.command(Command::PeeringRoute { id, route: None }).await {

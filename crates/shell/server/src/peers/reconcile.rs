@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::Str;
 use peering::AllowList;
-use raft::{Change, rt};
+use raft::{Change, Subscription, rt};
 use state::{ApplyError, Store, TableId, Touched, query};
 use tokio_util::sync::CancellationToken;
 
@@ -45,24 +45,15 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     let mut dialing: BTreeMap<Str, DialLoop> = BTreeMap::new();
     // Status from an earlier term is obsolete: other leaders may have had streams since.
     peerings.streams.retain(|_| false);
-    let mut change = Some(Change::Rescan);
-    let mut failed = BTreeSet::new();
+    let mut pending: BTreeSet<Str> = BTreeSet::new();
+    pending.extend(changed_ids(peerings, &dialing, Change::Rescan));
     loop {
         let mut ids = peerings.streams.take_unreconciled();
-        ids.append(&mut failed);
+        ids.append(&mut pending);
         // Collect the IDs before reading the store, so that the store already contains every change
         // that added an ID to the set.
-        while let Some(change) = change.take().or_else(|| changes.try_next()) {
-            match change {
-                Change::Batch(batch) => {
-                    ids.extend(batch.touched.iter().flat_map(|row| touched_ids(&batch.store, row)));
-                }
-                Change::Rescan => {
-                    ids.extend(stored_ids(&peerings.replica.store()));
-                    ids.extend(dialing.keys().cloned().chain(peerings.streams.running_ids()));
-                    remove_obsolete_status(peerings);
-                }
-            }
+        while let Some(change) = changes.try_next() {
+            ids.extend(changed_ids(peerings, &dialing, change));
         }
         let store = peerings.replica.store();
         for id in &ids {
@@ -71,36 +62,96 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
             }
             update_stream(peerings, &store, id);
         }
-        for id in &ids {
-            let row = store.peering_by_id(id);
-            if row.is_some_and(|row| state::peering::needs_cleanup(&store, &row))
-                && let Err(error) = peerings.remove_imported(id).await
-            {
-                tracing::warn!(%error, peering_id = %id, "failed to remove the data of an ended peering; retrying");
-                failed.insert(id.clone());
-            }
-            if let Err(error) = Box::pin(remove_excluded(peerings, id)).await {
-                tracing::warn!(%error, peering_id = %id, "failed to remove the imports that the peering's terms exclude; retrying");
-                failed.insert(id.clone());
-            }
-        }
-        let is_clean = peerings.pending_routes.remove_unused(&peerings.replica, &store).await
-            && failed.is_empty();
-        if ids.iter().any(|id| store.peering_by_id(id).is_none()) {
+        let needs_cleanup = |id: &&Str| {
+            store.peering_by_id(id).is_some_and(|row| state::peering::needs_cleanup(&store, &row))
+        };
+        let ended: BTreeSet<Str> = ids.iter().filter(needs_cleanup).cloned().collect();
+        let has_removals = ids.iter().any(|id| store.peering_by_id(id).is_none());
+        // Release the store before waiting, or it would keep alive all rows that later commits
+        // remove or replace.
+        drop(store);
+        let cleanup = Box::pin(async {
+            let failed = remove_imports(peerings, &ids, &ended).await;
+            let are_routes_clean = peerings.pending_routes.remove_unused(&peerings.replica).await;
+            (are_routes_clean && failed.is_empty(), failed)
+        });
+        let mut has_changed = false;
+        let (is_clean, failed) = drain_during(&mut changes, cleanup, |change| {
+            has_changed = true;
+            pending.extend(changed_ids(peerings, &dialing, change));
+        })
+        .await;
+        pending.extend(failed);
+        if has_removals {
             remove_obsolete_status(peerings);
         }
-        // Release the store before waiting, or it would keep alive all rows that later commits
-        // replace.
-        drop(store);
         tokio::select! {
             biased;
             () = term.ended() => return,
+            () = std::future::ready(()), if has_changed => {}
             next = changes.next() => match next {
-                Some(next) => change = Some(next),
+                Some(change) => pending.extend(changed_ids(peerings, &dialing, change)),
                 None => return,
             },
             () = peerings.streams.changed() => {}
             () = rt::sleep(RETRY_INTERVAL), if !is_clean => {}
+        }
+    }
+}
+
+/// Reads `changes` until `work` ends, because each unread batch holds a version of the store.
+async fn drain_during<T>(
+    changes: &mut Subscription,
+    mut work: impl Future<Output = T> + Unpin,
+    mut on_change: impl FnMut(Change),
+) -> T {
+    loop {
+        tokio::select! {
+            biased;
+            output = &mut work => return output,
+            Some(change) = changes.next() => on_change(change),
+        }
+    }
+}
+
+/// Removes all imports of the `ended` peerings, and the excluded imports of all in `ids`. Returns
+/// the IDs for which that failed.
+async fn remove_imports(
+    peerings: &PeeringManager,
+    ids: &BTreeSet<Str>,
+    ended: &BTreeSet<Str>,
+) -> BTreeSet<Str> {
+    let mut failed = BTreeSet::new();
+    for id in ids {
+        if ended.contains(id)
+            && let Err(error) = peerings.remove_imported(id).await
+        {
+            tracing::warn!(%error, peering_id = %id, "failed to remove the data of an ended peering; retrying");
+            failed.insert(id.clone());
+        }
+        if let Err(error) = Box::pin(remove_excluded(peerings, id)).await {
+            tracing::warn!(%error, peering_id = %id, "failed to remove the imports that the peering's terms exclude; retrying");
+            failed.insert(id.clone());
+        }
+    }
+    failed
+}
+
+/// Returns the IDs of the peerings to visit after `change`. A rescan also drops obsolete status.
+fn changed_ids(
+    peerings: &PeeringManager,
+    dialing: &BTreeMap<Str, DialLoop>,
+    change: Change,
+) -> Vec<Str> {
+    match change {
+        Change::Batch(batch) => {
+            batch.touched.iter().flat_map(|row| touched_ids(&batch.store, row)).collect()
+        }
+        Change::Rescan => {
+            let mut ids = stored_ids(&peerings.replica.store());
+            ids.extend(dialing.keys().cloned().chain(peerings.streams.running_ids()));
+            remove_obsolete_status(peerings);
+            ids
         }
     }
 }
@@ -214,5 +265,42 @@ impl Drop for DialLoopGuard {
     fn drop(&mut self) {
         self.token.cancel();
         self.peerings.streams.request_reconcile(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use model::Scope;
+    use serde_json::json;
+
+    use super::*;
+    use crate::test_cluster::TestCluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn no_task_holds_a_replaced_store_during_a_cleanup() {
+        let cluster = TestCluster::start(1).await;
+        // The clock is paused, so this returns once the leader's first writes are done.
+        rt::sleep(Duration::from_secs(30)).await;
+        let replica = cluster.replica(0);
+        let mut changes = replica.consensus().subscribe();
+        let work = Box::pin(async {
+            for node in ["a", "b", "c"] {
+                let replaced = Arc::downgrade(&replica.store());
+                let command = json!({"Register": {
+                    "scope": Scope::default(),
+                    "node": {"Node": node, "Address": "10.0.0.1"},
+                    "service": {"ID": "web", "Service": "web", "Port": 80},
+                }});
+                replica.command(serde_json::from_value(command).unwrap()).await.unwrap();
+                rt::sleep(Duration::from_secs(1)).await;
+                assert_eq!(replaced.strong_count(), 0, "the store before {node}");
+            }
+        });
+        let mut batches = 0;
+        drain_during(&mut changes, work, |_| batches += 1).await;
+        assert!(batches >= 3, "{batches}");
+        cluster.shutdown().await;
     }
 }

@@ -26,10 +26,14 @@ pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
 
 async fn purge_pending_tenancies(replica: &Replica) -> Result<(), RpcError> {
     let store = replica.store();
-    for Tenancy { partition, namespace } in state::tenancy::namespaces_pending_deletion(&store) {
+    let namespaces = state::tenancy::namespaces_pending_deletion(&store);
+    let partitions = state::tenancy::partitions_pending_deletion(&store);
+    // This version of the store would keep every purged row in memory.
+    drop(store);
+    for Tenancy { partition, namespace } in namespaces {
         purge_tenancy(replica, partition, Some(namespace)).await?;
     }
-    for partition in state::tenancy::partitions_pending_deletion(&store) {
+    for partition in partitions {
         purge_tenancy(replica, partition, None).await?;
     }
     Ok(())

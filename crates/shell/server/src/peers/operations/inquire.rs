@@ -49,6 +49,8 @@ impl DialFromGateways {
         let store = peerings.replica.store();
         let (_, dials) =
             self.0.read_without_export_hints(&Reader::new(&store), &*peerings.leader_view());
+        // Release the store before waiting for the dials.
+        drop(store);
         peerings.replica.options().links.node_dials.run(&dials).await
     }
 }
