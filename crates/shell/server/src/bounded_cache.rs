@@ -5,6 +5,9 @@
 //! only an absence, such as the result for an unknown name, have a limit of their own. Any caller
 //! can create those, and they must not displace the entries for live data.
 //!
+//! Names that come and go are mostly read once. A small entry that no request has used since its
+//! first sweep therefore expires after [`READ_ONCE_TTL`], which lowers the cache's peak.
+//!
 //! A hit costs one lookup and reads no clock. All other work happens in a *review* of every entry,
 //! which runs at each [`BoundedCache::sweep`], at a limit, and when the number of entries has
 //! doubled. A review also shrinks the table. Its outcome does not depend on the table's order, so
@@ -21,6 +24,9 @@ pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after its last use at which an entry expires.
 pub(crate) const IDLE_TTL: Duration = Duration::from_secs(60);
 const MAX_IDLE_SWEEPS: u64 = IDLE_TTL.as_secs() / SWEEP_INTERVAL.as_secs();
+/// Time after which an entry expires that was read only once and is cheap to replace.
+pub(crate) const READ_ONCE_TTL: Duration = Duration::from_secs(10);
+const MAX_READ_ONCE_SWEEPS: u64 = READ_ONCE_TTL.as_secs() / SWEEP_INTERVAL.as_secs();
 /// Minimum number of entries at which growth causes a review.
 const MIN_REVIEW_ENTRIES: usize = 64;
 
@@ -30,6 +36,9 @@ pub(crate) trait Cached {
     const MAX_BYTES: usize;
     /// Maximum total size of the empty entries.
     const MAX_EMPTY_BYTES: usize;
+    /// Size below which [`READ_ONCE_TTL`] applies. A client that polls less often than that always
+    /// misses such an entry, so it must be cheap to compute.
+    const READ_ONCE_BYTES: usize = 0;
 
     fn charge(&self) -> Charge;
     fn usage(&self) -> Usage;
@@ -71,6 +80,9 @@ struct Entry<V> {
     last_use: u64,
     idle_sweeps: u64,
     is_in_use: bool,
+    /// The value of `last_use` at the first sweep. One request uses an entry several times, so only
+    /// a later use counts as a second read.
+    first_read: Option<u64>,
 }
 
 /// The order of eviction: entries that are not in use come first, then the least recently used.
@@ -100,7 +112,14 @@ impl<K: Hash + Eq, V: Cached> BoundedCache<K, V> {
     /// Inserts or replaces a value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Vec<V> {
         let charge = value.charge();
-        let mut entry = Entry { value, charge, last_use: 0, idle_sweeps: 0, is_in_use: false };
+        let mut entry = Entry {
+            value,
+            charge,
+            last_use: 0,
+            idle_sweeps: 0,
+            is_in_use: false,
+            first_read: None,
+        };
         entry.record_use(&mut self.uses);
         self.totals[usize::from(charge.is_empty)] += charge.bytes;
         let replaced = self.entries.insert(key, entry);
@@ -164,7 +183,13 @@ impl<K: Hash + Eq, V: Cached> BoundedCache<K, V> {
             entry.is_in_use = usage == Usage::InUse;
             entry.idle_sweeps =
                 if usage == Usage::Idle { entry.idle_sweeps + elapsed_sweeps } else { 0 };
-            let is_expired = usage == Usage::Obsolete || entry.idle_sweeps > MAX_IDLE_SWEEPS;
+            if elapsed_sweeps > 0 {
+                entry.first_read.get_or_insert(entry.last_use);
+            }
+            let expires_early =
+                entry.first_read == Some(entry.last_use) && entry.charge.bytes < V::READ_ONCE_BYTES;
+            let max_sweeps = if expires_early { MAX_READ_ONCE_SWEEPS } else { MAX_IDLE_SWEEPS };
+            let is_expired = usage == Usage::Obsolete || entry.idle_sweeps > max_sweeps;
             if !is_expired {
                 entry.charge = entry.value.charge();
                 totals[usize::from(entry.charge.is_empty)] += entry.charge.bytes;
@@ -253,6 +278,7 @@ pub(crate) mod tests {
     impl Cached for Value {
         const MAX_BYTES: usize = 8_000;
         const MAX_EMPTY_BYTES: usize = 800;
+        const READ_ONCE_BYTES: usize = 10;
 
         fn charge(&self) -> Charge {
             self.0
@@ -345,5 +371,21 @@ pub(crate) mod tests {
         }
         pass_idle_time(|| drop(cache.sweep()));
         assert!(cache.entries.capacity() <= 2 * MIN_REVIEW_ENTRIES);
+    }
+
+    #[test]
+    fn small_entries_that_were_read_once_expire_early() {
+        let mut cache = BoundedCache::default();
+        cache.insert(0_u32, value(9, Usage::Idle));
+        cache.update(&0_u32, |_| {});
+        cache.insert(1, value(9, Usage::Idle));
+        cache.insert(2, value(9, Usage::InUse));
+        cache.insert(3, value(10, Usage::Idle));
+        cache.sweep();
+        assert!(cache.peek(&0).is_some() && cache.get(&1_u32).is_some());
+        for _ in 0..=MAX_READ_ONCE_SWEEPS {
+            cache.sweep();
+        }
+        assert_eq!(keys(&cache), [1, 2, 3]);
     }
 }

@@ -48,6 +48,7 @@ type Slot = Mutex<Option<AnyResult>>;
 impl Cached for Entry {
     const MAX_BYTES: usize = 40 << 20;
     const MAX_EMPTY_BYTES: usize = 8 << 20;
+    const READ_ONCE_BYTES: usize = 4 << 10;
 
     fn charge(&self) -> Charge {
         self.charge

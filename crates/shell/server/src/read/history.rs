@@ -166,6 +166,7 @@ impl Cached for Entry {
     /// Enough for a million rows.
     const MAX_BYTES: usize = 200 << 20;
     const MAX_EMPTY_BYTES: usize = 4 << 20;
+    const READ_ONCE_BYTES: usize = 4 << 10;
 
     fn charge(&self) -> Charge {
         self.charge

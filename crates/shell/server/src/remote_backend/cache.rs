@@ -4,9 +4,10 @@
 //! evicted and come on top of the limits; the HTTP connection limits bound their number.
 //!
 //! A held result also takes memory on a server. After [`IDLE_TTL`] without a read it is *dormant*,
-//! and stays only if it lists instances or is among the last [`MAX_DORMANT`] others.
+//! and stays only if it lists instances or is among the last [`MAX_DORMANT`] others. An entry that
+//! was read only once and has nothing to serve is dormant after [`READ_ONCE_TTL`].
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use metrics::CacheSize;
@@ -14,7 +15,7 @@ use raft::rt::{self, Instant};
 
 use super::entry::{Entry, Held};
 use crate::{
-    bounded_cache::IDLE_TTL,
+    bounded_cache::{IDLE_TTL, READ_ONCE_TTL},
     read::{delta::Patchable, message::Target},
 };
 
@@ -32,6 +33,8 @@ const MAX_LARGE_BYTES: usize = 256 << 20;
 /// Maximum number of dormant results that are not lists of instances. Nothing tells if the names in
 /// their queries still exist.
 pub(super) const MAX_DORMANT: usize = 256;
+/// Time within which the lookups of a new entry count as one read, because a request makes several.
+const FIRST_READ_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Cache {
@@ -43,10 +46,24 @@ pub(super) struct Cache {
 
 struct Slot {
     entry: Arc<Entry>,
+    created_at: Instant,
     used_at: Instant,
 }
 
 impl Slot {
+    /// Returns the time without a read after which the entry is dormant. A result with data gets
+    /// the full time, because a client that polls rarely needs it during an outage.
+    fn idle_ttl(&self) -> Duration {
+        let is_read_once = self.used_at - self.created_at < FIRST_READ_TIME;
+        if is_read_once && self.is_empty() { READ_ONCE_TTL } else { IDLE_TTL }
+    }
+
+    /// Returns `true` if there is no result, or only an empty list of instances.
+    fn is_empty(&self) -> bool {
+        let Some(latest) = self.entry.latest() else { return true };
+        Patchable::of(latest.result.output()).is_some_and(|list| list.row_count() == 0)
+    }
+
     fn size(&self, key: &[u8]) -> usize {
         ENTRY_BYTES + key.len() + self.entry.size()
     }
@@ -62,7 +79,8 @@ impl Cache {
     pub(super) fn insert(&mut self, key: &[u8], entry: Entry) -> Arc<Entry> {
         self.added.0 += 1;
         self.charge(ENTRY_BYTES + key.len());
-        let slot = Slot { entry: Arc::new(entry), used_at: rt::now() };
+        let now = rt::now();
+        let slot = Slot { entry: Arc::new(entry), created_at: now, used_at: now };
         let entry = Arc::clone(&slot.entry);
         self.entries.insert(Bytes::copy_from_slice(key), slot);
         entry
@@ -104,8 +122,8 @@ impl Cache {
         let mut dormant = 0;
         for (key, slot) in idle {
             let size = slot.size(key);
-            let is_expired =
-                now - slot.used_at >= IDLE_TTL && !stays_when_idle(&slot.entry, &mut dormant);
+            let is_expired = now - slot.used_at >= slot.idle_ttl()
+                && !stays_when_idle(&slot.entry, &mut dormant);
             let (used, limit) =
                 if slot.entry.target.accepts_delta && slot.entry.size() >= MIN_LARGE_BYTES {
                     (&mut large_bytes, MAX_LARGE_BYTES)
@@ -172,5 +190,18 @@ mod tests {
         tokio::time::advance(IDLE_TTL).await;
         cache.sweep();
         assert_eq!(cache.entries.keys().collect::<Vec<_>>(), ["blocked", "held"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_without_a_result_expires_early_unless_it_is_read_again() {
+        let mut cache = Cache::default();
+        insert(&mut cache, b"once");
+        insert(&mut cache, b"twice");
+        assert!(cache.get(b"once").is_some());
+        tokio::time::advance(FIRST_READ_TIME).await;
+        assert!(cache.get(b"twice").is_some());
+        tokio::time::advance(READ_ONCE_TTL).await;
+        cache.sweep();
+        assert_eq!(cache.entries.keys().collect::<Vec<_>>(), ["twice"]);
     }
 }

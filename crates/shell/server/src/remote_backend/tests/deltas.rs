@@ -251,6 +251,8 @@ async fn a_quiet_subscription_still_gets_a_delta_and_an_empty_one_ends() {
     client.fetch_stale(&caller, &empty).await.unwrap();
     assert_eq!(cached(&client, "agent_results"), 2);
 
+    rt::sleep(IDLE_TTL / 2).await;
+    assert_eq!(cached(&client, "agent_results"), 1, "the empty list was read only once");
     rt::sleep(3 * IDLE_TTL).await;
     assert_eq!(cached(&client, "agent_results"), 1);
     let histories = cluster.server(0).options().metrics.cache_sizes()["histories"].entries;
