@@ -1,6 +1,6 @@
 //! The recent calls of one proxy, in bounded memory.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 use model::{
     Str,
@@ -26,6 +26,8 @@ pub struct Window {
     /// Sorted by key.
     flows: Vec<History>,
     truncated_at: Option<Duration>,
+    /// The time until which the unresolved failures of a dropped flow would have been reported.
+    omits_failures_until: Duration,
 }
 
 #[derive(Debug)]
@@ -243,6 +245,10 @@ impl History {
         }
     }
 
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + FLOW_HEAP_BYTES + self.key.names().map(str::len).sum::<usize>()
+    }
+
     fn verdict(&self, now: Duration) -> (FlowState, Option<Reason>, bool) {
         let flow = self.latest(now);
         let has_only_client_errors = flow.latest.client_errors == flow.latest.calls;
@@ -297,7 +303,34 @@ impl Window {
 
     /// Returns the approximate memory of the flows, in bytes.
     pub fn bytes(&self) -> usize {
-        self.flows.len() * (size_of::<History>() + FLOW_HEAP_BYTES)
+        self.flows.iter().map(History::bytes).sum()
+    }
+
+    /// Drops flows until the rest take at most `max_bytes`, and marks the window as truncated if
+    /// that drops any. Flows with failures are dropped last, and among equals the most recent.
+    pub fn shrink_to(&mut self, max_bytes: usize, now: Duration) {
+        self.expire(now);
+        let mut bytes = self.bytes();
+        self.flows.sort_by_cached_key(|flow| {
+            Reverse((flow.has_failures(), flow.failures.history().is_some(), flow.last_call_at))
+        });
+        while bytes > max_bytes
+            && let Some(dropped) = self.flows.pop()
+        {
+            bytes -= dropped.bytes();
+            self.mark_dropped(&dropped, now);
+        }
+        self.flows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        self.flows.shrink_to_fit();
+    }
+
+    /// Marks the window as truncated for as long as it would have reported `dropped`.
+    fn mark_dropped(&mut self, dropped: &History, now: Duration) {
+        self.mark_truncated(now);
+        if dropped.latest(now).unresolved().is_some() {
+            let until = dropped.last_call_at.saturating_add(FAILURE_RETENTION);
+            self.omits_failures_until = self.omits_failures_until.max(until);
+        }
     }
 
     /// Notes that the proxy omitted flows.
@@ -311,7 +344,8 @@ impl Window {
             let flow = history.flow(now);
             (history.is_recent(now) || flow.unresolved().is_some()).then_some(flow)
         });
-        Traffic { flows: flows.collect(), is_truncated: self.truncated_at.is_some() }
+        let is_truncated = self.truncated_at.is_some() || now < self.omits_failures_until;
+        Traffic { flows: flows.collect(), is_truncated }
     }
 
     fn expire(&mut self, now: Duration) {
@@ -347,7 +381,8 @@ impl Window {
             }
             let flows = self.flows.iter().enumerate();
             let (index, _) = flows.min_by_key(|(_, it)| (it.has_failures(), it.last_call_at))?;
-            self.flows.remove(index);
+            let dropped = self.flows.remove(index);
+            self.mark_dropped(&dropped, now);
         }
         let index = self.flows.partition_point(|history| history.key < *key);
         self.flows.reserve_exact(1);

@@ -136,6 +136,35 @@ fn flow_is_slow_only_in_comparison_with_its_own_past() {
 }
 
 #[test]
+fn shrinking_keeps_failing_and_recent_flows_and_reports_the_loss() {
+    let mut window = Window::default();
+    window.record([calls("c", 1, Some(Reason::Tls))], at(0));
+    window.record([calls("b", 1, None)], at(1));
+    window.record([calls("a", 1, None)], at(2));
+    let bytes = window.bytes();
+    window.shrink_to(bytes, at(2));
+    assert!(!window.traffic(at(2)).is_truncated);
+    window.shrink_to(bytes - 1, at(2));
+    let Traffic { flows, is_truncated } = window.traffic(at(2));
+    let names: Vec<_> = flows.iter().filter_map(|flow| flow.key.names().last()).collect();
+    assert_eq!((names, is_truncated), (vec!["a", "c"], true));
+}
+
+#[test]
+fn window_is_truncated_for_as_long_as_a_dropped_failure_would_be_reported() {
+    let [mut whole, mut shrunk] = [Window::default(), Window::default()];
+    for second in [0, 10] {
+        whole.record([calls("db", 3, Some(Reason::Tls))], at(second));
+        shrunk.record([calls("db", 3, Some(Reason::Tls))], at(second));
+    }
+    shrunk.shrink_to(0, at(11));
+    for (second, is_reported) in [(120, true), (909, true), (910, false)] {
+        assert_eq!(whole.traffic(at(second)).flows.len(), usize::from(is_reported));
+        assert_eq!(shrunk.traffic(at(second)).is_truncated, is_reported);
+    }
+}
+
+#[test]
 fn failing_flows_survive_truncation() {
     let mut window = Window::default();
     window.record([calls("early", 1, Some(Reason::Tls))], at(0));

@@ -121,6 +121,12 @@ impl Decoder {
         }
     }
 
+    /// Frees the flows and their open calls, and ignores open calls from now on.
+    pub fn release_memory(&mut self) {
+        self.ignores_open_calls = true;
+        self.open_calls.clear();
+    }
+
     /// Forgets the filter chains that a new plan lacks.
     pub fn retain(&mut self, plan: &Plan) {
         let chains = plan.listeners.iter().flat_map(|listener| &listener.filter_chains);

@@ -130,7 +130,9 @@ impl OpenCalls {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        size_of_val(&*self.flows) + self.calls() * size_of::<((u64, u64), Call)>()
+        let names: usize = self.flows.iter().flat_map(|(key, _)| key.names()).map(str::len).sum();
+        let call_bytes = size_of::<((u64, u64), Call)>() + MAX_ENDPOINT_BYTES;
+        size_of_val(&*self.flows) + names + self.calls() * call_bytes
     }
 
     fn calls(&self) -> usize {

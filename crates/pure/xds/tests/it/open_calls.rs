@@ -192,3 +192,15 @@ fn flow_is_forgotten_once_its_past_has_no_use() {
     assert_eq!(agent.receive(&succeeded).unwrap().state(), FlowState::Succeeding);
     assert_eq!(agent.decoder.bytes(), 0);
 }
+
+#[test]
+fn releasing_memory_also_frees_the_flows_of_a_paused_decoder() {
+    let mut agent = Agent::new(true);
+    for covers_open_calls in [true, false] {
+        let flow = agent.receive(&complete_requests()).unwrap();
+        assert_eq!(flow.coverage.open_calls, covers_open_calls);
+        assert!(agent.decoder.bytes() > 0);
+        agent.decoder.release_memory();
+        assert_eq!(agent.decoder.bytes(), 0);
+    }
+}

@@ -14,6 +14,9 @@ use xds::{Resource, Version, proto::Bytes};
 
 /// Memory that an entry takes besides the listener, in bytes.
 const ENTRY_BYTES: usize = 200;
+/// Maximum number of entries, which then take 8 MiB. The listeners do not count, because their
+/// streams hold them whether or not they are shared.
+const MAX_ENTRIES: usize = (8 << 20) / ENTRY_BYTES;
 
 /// The listeners by version, each with its size in bytes.
 #[derive(Debug, Default)]
@@ -37,7 +40,7 @@ impl AsRef<[u8]> for Handle {
 impl ListenerPool {
     /// Returns bytes that equal those of `listener`.
     pub(super) fn share(self: &Arc<Self>, listener: &Resource) -> Bytes {
-        let entry = self.entry(listener);
+        let Some(entry) = self.entry(listener) else { return listener.encoded.clone() };
         // A version is a truncated hash, and a collision must not give Envoy another's listener.
         if entry.encoded == listener.encoded {
             Bytes::from_owner(Handle(entry))
@@ -46,16 +49,19 @@ impl ListenerPool {
         }
     }
 
-    fn entry(self: &Arc<Self>, listener: &Resource) -> Arc<Entry> {
+    fn entry(self: &Arc<Self>, listener: &Resource) -> Option<Arc<Entry>> {
         let version = listener.version;
         let mut entries = self.0.lock();
         if let Some(entry) = entries.get(&version).and_then(|(entry, _)| entry.upgrade()) {
-            return entry;
+            return Some(entry);
+        }
+        if entries.len() >= MAX_ENTRIES {
+            return None;
         }
         let encoded = listener.encoded.clone();
         let entry = Arc::new(Entry { pool: Arc::clone(self), version, encoded });
         entries.insert(version, (Arc::downgrade(&entry), entry.encoded.len()));
-        entry
+        Some(entry)
     }
 
     pub(super) fn size(&self) -> CacheSize {
@@ -101,5 +107,16 @@ mod tests {
         let _first = pool.share(&listener("a"));
         let colliding = Resource { version: listener("a").version, ..listener("b") };
         assert_eq!(pool.share(&colliding), colliding.encoded);
+    }
+
+    #[test]
+    fn a_full_pool_returns_further_listeners_unshared() {
+        let pool = Arc::new(ListenerPool::default());
+        let held: Vec<_> =
+            (0..MAX_ENTRIES).map(|it| pool.share(&listener(&it.to_string()))).collect();
+        let further = pool.share(&listener("further"));
+        assert_eq!(further, listener("further").encoded);
+        assert_eq!(pool.size().entries, MAX_ENTRIES);
+        assert_eq!(pool.share(&listener("0")).as_ptr(), held[0].as_ptr());
     }
 }

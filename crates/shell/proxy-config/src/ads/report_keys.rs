@@ -38,6 +38,9 @@ const CHECK_RATE: u64 = 16;
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Approximate memory of a stream's key, queue and settings for reports, in bytes.
 const STREAM_BYTES: usize = 2_500;
+/// Total size of the streams' flows and open calls above which each stream may keep only an equal
+/// share of this size, in bytes.
+const SHARED_DECODER_BYTES: usize = 64 << 20;
 
 /// The keys of an agent's xDS streams, and the other state that reporting streams share.
 #[derive(Debug)]
@@ -135,6 +138,12 @@ pub(super) struct IssuedKey {
 }
 
 impl IssuedKey {
+    /// Returns `true` if the stream must free its flows and open calls.
+    pub(super) fn exceeds_share(&self) -> bool {
+        self.keys.decoder_bytes.load(Relaxed) > SHARED_DECODER_BYTES
+            && self.decoder_bytes > SHARED_DECODER_BYTES / self.keys.size().entries.max(1)
+    }
+
     pub(super) fn set_decoder_bytes(&mut self, bytes: usize) {
         let previous = std::mem::replace(&mut self.decoder_bytes, bytes);
         // The addition wraps too, so it also subtracts.
@@ -202,5 +211,15 @@ mod tests {
         assert_eq!(keys.size(), CacheSize { entries: 1, bytes: STREAM_BYTES + 400 });
         drop(issued);
         assert_eq!(keys.size(), CacheSize::default());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_large_streams_must_free_memory_and_only_at_the_limit() {
+        let keys = Arc::new(ReportKeys::default());
+        let [mut large, mut small] = [keys.issue(), keys.issue()];
+        large.set_decoder_bytes(SHARED_DECODER_BYTES);
+        assert!(!large.exceeds_share());
+        small.set_decoder_bytes(1);
+        assert!(large.exceeds_share() && !small.exceeds_share());
     }
 }

@@ -221,7 +221,9 @@ impl Reports {
     /// Applies the limits on open calls, and returns their counts if those are due.
     fn follow_open_calls(&mut self, now: Instant) -> Vec<Batch> {
         self.open_calls_paused_until.take_if(|until| *until <= now);
-        if self.decoder.is_overloaded() {
+        self.issued.set_decoder_bytes(self.decoder.bytes());
+        if self.decoder.is_overloaded() || self.issued.exceeds_share() {
+            self.decoder.release_memory();
             self.open_calls_paused_until = Some(now + OPEN_CALLS_PAUSE);
         }
         // Between its turns, a proxy's responses are not reported, so a long poll would seem to be

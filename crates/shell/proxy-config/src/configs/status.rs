@@ -83,6 +83,8 @@ struct Records {
     by_proxy: BTreeMap<ProxyKey, Record>,
     /// Size at which the records of deregistered proxies are next removed.
     prune_at: usize,
+    /// Growth of the windows of calls since their total was last checked, in bytes.
+    added_flow_bytes: usize,
     still_running: BTreeMap<ProxyKey, StillRunning>,
 }
 

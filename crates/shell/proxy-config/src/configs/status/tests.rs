@@ -261,3 +261,33 @@ async fn record_of_a_proxy_that_stopped_before_its_deregistration_expires() {
     assert_eq!(board.deadline(start), Some(start + retention::RETENTION));
     assert_eq!(entries_at(start + retention::RETENTION), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn flows_of_all_proxies_are_bounded_and_only_the_largest_windows_shrink() {
+    use mesh::traffic::{Batch, Report};
+    use model::mesh::traffic::{self, FlowEnd, FlowKey};
+
+    let board = after_revocation(ProxyStatus::BUILT_IN);
+    // Long names of four-byte characters reach the limit with the least work.
+    let long = "\u{10000}".repeat(62);
+    let batch = |number: usize| {
+        let end =
+            Some(FlowEnd::new(&format!("{number}{long}").as_str().into(), &long, &long, &long));
+        let direction = traffic::Direction::Inbound;
+        let mut batch =
+            Batch::new(FlowKey { direction, source: end.clone(), destination: end }, true);
+        batch.add(1, None, None);
+        batch
+    };
+    let batches: Vec<Batch> = (0..256).map(batch).collect();
+    let key = |number: usize| ProxyKey::Local(ScopedId::in_default_namespace(&number.to_string()));
+    for number in 0..110 {
+        let mut stream = board.reporter(key(number), 1, "token".into(), "envoy".into());
+        stream.observe(&Update::default());
+        let batches = if number == 0 { batches[..5].to_vec() } else { batches.clone() };
+        assert!(board.record_traffic(&key(number), None, Report { batches, ..Report::default() }));
+    }
+    let bytes: usize = board.records.lock().by_proxy.values().map(|it| it.calls.bytes()).sum();
+    assert!(bytes <= retention::MAX_FLOW_BYTES, "{bytes}");
+    assert_eq!([0, 1].map(|it| board.traffic(&key(it)).unwrap().is_truncated), [false, true]);
+}

@@ -87,12 +87,15 @@ impl StatusBoard {
         }
         let is_first = !std::mem::replace(&mut stream.can_report, true);
         let was_overdue = now > std::mem::replace(reported_at, now) + REPORT_TIMEOUT;
+        let bytes_before = calls.bytes();
         if calls.record(report.batches, now) || is_first || was_overdue && ack_key.is_some() {
             self.notify_traffic(proxy);
         }
         if listeners.has_losses() {
             listeners.prune(&calls.traffic(now), now);
         }
+        let growth = calls.bytes().saturating_sub(bytes_before);
+        self.charge_flows(&mut records, growth, now);
         true
     }
 
