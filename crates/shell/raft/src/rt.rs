@@ -126,8 +126,12 @@ pub async fn sleep(duration: Duration) {
 }
 
 /// Awaits `future` until `deadline`.
-pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Output, Elapsed> {
-    tokio::time::timeout_at(deadline, future).await
+pub fn timeout_at<F: Future>(
+    deadline: Instant,
+    future: F,
+) -> impl Future<Output = Result<F::Output, Elapsed>> {
+    // An `async fn` would store `future` twice, in every blocked query.
+    tokio::time::timeout_at(deadline, future)
 }
 
 /// Returns the system time in milliseconds since the Unix epoch, or 0 if the clock is set before

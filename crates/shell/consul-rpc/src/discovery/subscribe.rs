@@ -133,7 +133,8 @@ async fn open(call: Call) -> Result<Events, Status> {
         read => read.map_err(Error::from)?,
     };
     let first = subscription.view.opening(request.index);
-    let later = stream::try_unfold(subscription, |mut subscription| async move {
+    // Boxed because the stream has space for its state both beside and inside its future.
+    let later = stream::try_unfold(Box::new(subscription), |mut subscription| async move {
         let messages = subscription.next_change().await?;
         Ok::<_, Status>(Some((stream::iter(messages).map(Ok::<_, Status>), subscription)))
     });

@@ -62,7 +62,8 @@ pub(super) async fn serve(
             return Err(overlapping_call());
         }
         drop(idle);
-        let input = Bytes::from(input);
+        // A blocked query holds its request, so free the unused capacity.
+        let input = Bytes::from(input.into_boxed_slice());
         let (method, sequence, body) = split_request(&input)?;
         let result = tokio::select! {
             biased;

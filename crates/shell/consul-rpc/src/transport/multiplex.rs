@@ -55,7 +55,10 @@ pub(super) async fn serve(
     let drive = poll_fn(|context| {
         while let Poll::Ready(next) = connection.poll_next_inbound(context) {
             match next {
-                Some(Ok(stream)) => streams.push(serve_stream(dispatcher, client, stream)),
+                // Lend the stream, because an `async fn` stores its arguments twice.
+                Some(Ok(mut stream)) => streams.push(async move {
+                    serve_stream(dispatcher, client, &mut stream).await;
+                }),
                 Some(Err(error)) => return Poll::Ready(Err(io::Error::other(error))),
                 None => return Poll::Ready(Ok(())),
             }
@@ -78,12 +81,12 @@ pub(super) async fn serve(
     }
 }
 
-async fn serve_stream(dispatcher: &Dispatcher, client: &Client, mut stream: yamux::Stream) {
+async fn serve_stream(dispatcher: &Dispatcher, client: &Client, stream: &mut yamux::Stream) {
     // Write nothing, to make yamux acknowledge the stream now instead of with the response. An
     // agent closes the whole connection if a stream is unacknowledged for 75 s, and a blocking
     // query may take longer.
     if matches!(stream.write(&[]).await, Ok(0))
-        && let Err(error) = calls::serve(dispatcher, client, &mut stream, false).await
+        && let Err(error) = calls::serve(dispatcher, client, stream, false).await
         && error.kind() != io::ErrorKind::UnexpectedEof
     {
         let detail = format!("{}: {error}", client.origin.remote);

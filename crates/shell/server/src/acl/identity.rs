@@ -294,8 +294,8 @@ impl Identity {
         };
         match self.expires_at {
             // The deadline is the token's expiry, so a timeout also counts as a change of
-            // permissions.
-            Some(expires_at) => drop(rt::timeout_at(expires_at, changed).await),
+            // permissions. The timer is boxed to keep the blocked queries of other tokens small.
+            Some(expires_at) => drop(Box::pin(rt::timeout_at(expires_at, changed)).await),
             None => changed.await,
         }
     }

@@ -402,6 +402,8 @@ impl Encodings {
         let mut entries = cache.entries.lock();
         // Another reader may have inserted the same encoding meanwhile.
         if entries.len() < MAX_ENCODINGS && entries.iter().all(|cached| *cached.name != *name) {
+            // Most results have one encoding, and `push` alone would allocate for four.
+            entries.reserve_exact(1);
             entries.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });
         }
         bytes
