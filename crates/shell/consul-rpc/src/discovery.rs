@@ -76,6 +76,6 @@ async fn fire_event(call: &Call) -> Result<Reply, Error> {
 }
 
 #[cfg(test)]
-mod test_server;
+pub(crate) mod test_server;
 #[cfg(test)]
 mod tests;

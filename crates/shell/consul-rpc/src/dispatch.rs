@@ -50,7 +50,7 @@ const GRPC_METHODS: &[&[GrpcMethod]] =
     &[discovery::GRPC_METHODS, operator::GRPC_METHODS, service_mesh::GRPC_METHODS];
 
 /// The only gRPC method whose token is in its message instead of its headers.
-const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
+pub(crate) const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
 const SUBSCRIBE_TOKEN_FIELD: u64 = 3;
 
 /// The reads for which `peering.datacenter_aliases` turns a datacenter into a peer.

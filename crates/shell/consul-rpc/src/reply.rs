@@ -89,6 +89,12 @@ pub(crate) struct GrpcReply {
 }
 
 impl GrpcReply {
+    /// Sends an error after the headers. Without headers, an agent silently retries a subscription
+    /// for several seconds, and meanwhile tells its readers that the service has no instances.
+    pub(crate) fn failed(status: Status) -> Self {
+        Self { meta: None, messages: stream::iter([Err(status)]).boxed() }
+    }
+
     pub(crate) fn unary(meta: Option<Meta>, message: Vec<u8>) -> Self {
         Self { meta, messages: stream::iter([Ok(message.into())]).boxed() }
     }

@@ -81,3 +81,6 @@ impl ConsulHandler for Transport {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

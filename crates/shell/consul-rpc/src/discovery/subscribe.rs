@@ -88,10 +88,9 @@ struct Update {
 type Events = BoxStream<'static, Result<Bytes, Status>>;
 
 pub(super) async fn subscribe(call: Call) -> Result<GrpcReply, Status> {
-    // Send an error in the stream, after the headers. Without headers the agent silently retries
-    // for several seconds, and meanwhile tells its readers that the service has no instances.
-    let messages = open(call).await.unwrap_or_else(|status| stream::iter([Err(status)]).boxed());
-    Ok(GrpcReply { meta: None, messages })
+    Ok(open(call)
+        .await
+        .map_or_else(GrpcReply::failed, |messages| GrpcReply { meta: None, messages }))
 }
 
 async fn open(call: Call) -> Result<Events, Status> {

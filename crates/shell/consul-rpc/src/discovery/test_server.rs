@@ -12,15 +12,15 @@ use server::ReadOptions;
 use super::METHODS;
 use crate::call::{Call, caller};
 
-pub(super) const ROOT: &str = "root";
+pub(crate) const ROOT: &str = "root";
 /// The secret of the token whose rules [`TestServer::grant`] sets.
 pub(super) const USER: &str = "aaaaaaaa-0000-4000-8000-000000000001";
 pub(super) const USER_ACCESSOR: &str = "aaaaaaaa-0000-4000-8000-000000000002";
 
-pub(super) struct TestServer(pub(super) Agent);
+pub(crate) struct TestServer(pub(crate) Agent);
 
 impl TestServer {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let hcl = r#"node_name = "server" bind_addr = "127.0.0.1"
             ports { http = -1 https = -1 dns = -1 grpc = -1 grpc_tls = -1 }
             acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;

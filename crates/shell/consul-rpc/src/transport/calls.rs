@@ -126,6 +126,14 @@ async fn run(
     // Reserve again, because the call's token may have made the connection trusted.
     drop(unauthorized);
     let _reserved = client.reserve_call(call.bytes.len(), decoded_bytes)?;
+    let is_blocking = call.options.min_index > 0;
+    let _permit = match is_blocking.then(|| client.admit_blocking(dispatcher)).transpose() {
+        Ok(permit) => permit,
+        Err(error) => {
+            let result = Box::pin(client.run_excess(dispatcher.run(method, &call))).await;
+            return Ok(result.unwrap_or(Err(error)));
+        }
+    };
     Ok(dispatcher.run(method, &call).await)
 }
 

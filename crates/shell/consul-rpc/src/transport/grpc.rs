@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::client::{Client, IDLE_TIMEOUT, MAX_STREAMS, WRITE_TIMEOUT};
 use crate::{
-    dispatch::Dispatcher,
+    dispatch::{Dispatcher, SUBSCRIBE},
     reply::{GrpcReply, Meta},
 };
 
@@ -69,18 +69,24 @@ async fn serve_call(
         let message = message.map_err(|_| Status::deadline_exceeded("unfinished request"))??;
         let size = message.len();
         let unauthorized = client.reserve_call(size, size)?;
+        let is_blocking = head.uri.path() == SUBSCRIBE
+            || head.headers.get("min-query-index").is_some_and(|index| index != "0");
         let handler = dispatcher.start_grpc(&client.origin, head, message).await?;
         // Reserve again, because the call's token may have made the connection trusted.
         drop(unauthorized);
         let reserved = client.reserve_call(size, size)?;
-        Ok::<_, Status>((handler.await?, reserved))
+        let permit = match is_blocking.then(|| client.admit_blocking(dispatcher)).transpose() {
+            Ok(permit) => permit,
+            Err(error) => return Ok((GrpcReply::failed(error.into()), reserved, None)),
+        };
+        Ok::<_, Status>((handler.await?, reserved, permit))
     });
     let started = tokio::select! {
         biased;
         started = start => started,
         _ = poll_fn(|context| respond.poll_reset(context)) => return None,
     };
-    let (GrpcReply { meta, mut messages }, _reserved) = match started {
+    let (GrpcReply { meta, mut messages }, _reserved, _permit) = match started {
         Ok(started) => started,
         Err(status) => return respond.send_response(status.into_http(), true).ok().map(drop),
     };
