@@ -106,6 +106,7 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
                     Case::DoctorPeers,
                     Case::Reports,
                     Case::Churn,
+                    Case::ConsulChurn,
                     Case::ConsulClients,
                 ]
                 .contains(case)

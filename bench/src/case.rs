@@ -86,6 +86,8 @@ pub enum Case {
     Compare,
     /// Memory after many names have come and gone.
     Churn,
+    /// Only the part of `Churn` that has Consul's client agent.
+    ConsulChurn,
     /// Duration of `consul doctor` with many client agents.
     Doctor,
     /// Cost of `consul doctor` and `consul peering doctor` with many peers.
@@ -101,7 +103,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 48] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -143,6 +145,7 @@ impl Case {
         Self::Failover,
         Self::Compare,
         Self::Churn,
+        Self::ConsulChurn,
         Self::Doctor,
         Self::DoctorPeers,
         Self::Setup,
@@ -161,6 +164,7 @@ impl Case {
                 | Self::Failover
                 | Self::Compare
                 | Self::Churn
+                | Self::ConsulChurn
                 | Self::Doctor
                 | Self::Setup
                 | Self::Links
@@ -229,6 +233,7 @@ impl Case {
             Self::Failover => "failover",
             Self::Compare => "compare",
             Self::Churn => "churn",
+            Self::ConsulChurn => "consul-churn",
             Self::Doctor => "doctor",
             Self::DoctorPeers => "doctor-peers",
             Self::Setup => "setup",

@@ -112,6 +112,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Failover => failover::run(harness, target).await,
             Case::Compare => Box::pin(compare::run(harness, target)).await,
             Case::Churn => Box::pin(churn::run(harness, target)).await,
+            Case::ConsulChurn => Box::pin(churn::run_with_consul_agent(harness, target)).await,
             Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Doctor => Box::pin(doctor::run(harness, target)).await,
@@ -123,7 +124,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     // Each wait within a case has a separate timeout. This overall timeout catches a case that
     // hangs for another reason.
     let waits = match case {
-        Case::Churn => 8,
+        Case::Churn => 10,
         Case::SlowSync | Case::Group | Case::DoctorPeers => 4,
         _ => 2,
     };

@@ -1,13 +1,18 @@
-//! Compares the memory after 100,000 rounds of churn with that after 1,000.
+//! Compares the memory after 100,000 rounds of churn with that after 20,000.
 //!
 //! Two peered servers have ACLs, and the exporter has a client agent. A round uses a new name for a
 //! node with a service, a session with a lock, an intention and a token, reads the service on both
 //! sides, and deletes the objects of an earlier round. The live data is therefore constant.
+//!
+//! If `CONSUL_ORACLE` names Consul's binary, a shorter run with Consul's client agent follows. That
+//! agent keeps queries open for names that are gone, so its server's memory cannot be level. The
+//! run therefore has its own servers, and reports the memory for each such query.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use product_tests::binary::path_from_env;
 use serde_json::{Value, json};
 
 use super::Measurements;
@@ -20,14 +25,19 @@ use crate::meter::wait_until;
 use crate::server::Server;
 use crate::usage::anonymous_bytes;
 
-const FIRST_ROUNDS: usize = 1_000;
+/// Rounds before the baseline, enough to fill the bounded caches.
+const FIRST_ROUNDS: usize = 20_000;
 const ALL_ROUNDS: usize = 100_000;
+/// Rounds with Consul's agent, and before it. They fill the server's record of replies.
+const CONSUL_ROUNDS: usize = 2_500;
 /// Number of concurrent clients, each of which has one live name.
 const CLIENTS: usize = 40;
 /// Pause before a measurement. The rounds are far faster than real churn, so they fill the caches
 /// that expire by time. A client agent's entries expire after a minute, its server's a minute
 /// later, and the allocator then takes 10 s to release their pages.
 const IDLE_TIME: Duration = Duration::from_secs(150);
+/// The same pause if only the server's entries have to expire.
+const SERVER_IDLE_TIME: Duration = Duration::from_secs(80);
 
 struct Agents {
     exporter: Server,
@@ -35,15 +45,50 @@ struct Agents {
     importer: Server,
 }
 
+/// The reads of a round at the client agent.
+#[derive(Clone, Copy)]
+enum Reads {
+    None,
+    /// The service's health, with the round's token.
+    WithRoundToken,
+    /// The service's health and catalog entry, with a token that stays valid. Consul's agent opens
+    /// a subscription for the first, and a blocking query for the second.
+    WithDefaultToken,
+}
+
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    let exporter = harness.start_empty(target, ACL_SETTINGS).await?;
-    let client = harness.start_client(target, &exporter, ACL_SETTINGS).await?;
-    let importer = harness.start_empty(target, ACL_SETTINGS).await?;
-    establish_peering(&exporter, &importer).await?;
-    export_all_services(&exporter).await?;
-    let agents = Agents { exporter, client, importer };
-    let [first_exporter, first_importer, first_client] = agents.mib_after(0..FIRST_ROUNDS).await?;
-    let [exporter, importer, client] = agents.mib_after(FIRST_ROUNDS..ALL_ROUNDS).await?;
+    let has_consul = path_from_env("CONSUL_ORACLE").transpose()?.is_some();
+    let mut measurements = Box::pin(measure_growth(harness, target)).await?;
+    if has_consul {
+        measurements.extend(Box::pin(run_with_consul_agent(harness, target)).await?);
+    }
+    Ok(measurements)
+}
+
+pub(super) async fn run_with_consul_agent(
+    harness: &Harness,
+    target: &Target,
+) -> Result<Measurements, String> {
+    let binary = path_from_env("CONSUL_ORACLE").ok_or("set CONSUL_ORACLE to Consul's binary")??;
+    let consul = Target::Consul("client".to_owned(), binary);
+    let agents = Agents::start(harness, target, &consul).await?;
+    let [before, ..] = agents.mib_after(0..CONSUL_ROUNDS, Reads::None).await?;
+    let queries_before = agents.blocked_queries().await?;
+    let rounds = CONSUL_ROUNDS..2 * CONSUL_ROUNDS;
+    let [after, ..] = agents.mib_after(rounds, Reads::WithDefaultToken).await?;
+    let queries = agents.blocked_queries().await? - queries_before;
+    if queries < CONSUL_ROUNDS as f64 {
+        return Err(format!("Consul's agent holds only {queries} queries, too few to measure"));
+    }
+    Ok(vec![("held", queries), ("each", (after - before) * 1_048.576 / queries)])
+}
+
+async fn measure_growth(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let agents = Agents::start(harness, target, target).await?;
+    let reads = Reads::WithRoundToken;
+    let [first_exporter, first_importer, first_client] =
+        agents.mib_after(0..FIRST_ROUNDS, reads).await?;
+    let [exporter, importer, client] = agents.mib_after(FIRST_ROUNDS..ALL_ROUNDS, reads).await?;
     Ok(vec![
         ("exporter", exporter),
         ("exporter_growth", exporter / first_exporter),
@@ -55,15 +100,38 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 }
 
 impl Agents {
+    async fn start(harness: &Harness, servers: &Target, client: &Target) -> Result<Self, String> {
+        let exporter = harness.start_empty(servers, ACL_SETTINGS).await?;
+        let client = harness.start_client(client, &exporter, ACL_SETTINGS).await?;
+        let importer = harness.start_empty(servers, ACL_SETTINGS).await?;
+        establish_peering(&exporter, &importer).await?;
+        export_all_services(&exporter).await?;
+        Ok(Self { exporter, client, importer })
+    }
+
+    /// Returns the number of queries and subscriptions that are blocked on the exporter.
+    async fn blocked_queries(&self) -> Result<f64, String> {
+        let metrics = self.exporter.request_json("GET", "/v1/agent/metrics", "").await?.json;
+        let gauge = metrics["Gauges"].as_array().into_iter().flatten().find(|gauge| {
+            gauge["Name"].as_str().is_some_and(|name| name.ends_with("rpc.queries_blocking"))
+        });
+        let count = gauge.and_then(|gauge| gauge["Value"].as_f64());
+        count.ok_or_else(|| "the server does not report rpc.queries_blocking".to_owned())
+    }
+
     /// Runs `rounds`, and returns the anonymous memory of the exporter, the importer and the client
     /// agent.
-    async fn mib_after(&self, rounds: Range<usize>) -> Result<[f64; 3], String> {
+    async fn mib_after(&self, rounds: Range<usize>, reads: Reads) -> Result<[f64; 3], String> {
         let share = |client| rounds.clone().skip(client).step_by(CLIENTS);
-        try_join_all((0..CLIENTS).map(|client| self.run_rounds(share(client)))).await?;
+        try_join_all((0..CLIENTS).map(|client| self.run_rounds(share(client), reads))).await?;
         let live: Vec<String> = (rounds.end - CLIENTS..rounds.end).map(name_of).collect();
         wait_until("the peer has exactly the live services", async || self.imports(&live).await)
             .await?;
-        tokio::time::sleep(IDLE_TIME).await;
+        let idle_time = match reads {
+            Reads::WithRoundToken => IDLE_TIME,
+            Reads::None | Reads::WithDefaultToken => SERVER_IDLE_TIME,
+        };
+        tokio::time::sleep(idle_time).await;
         let mib = |agent: &Server| anonymous_bytes(agent.pid()).map(|it| it as f64 / 1_048_576.0);
         Ok([mib(&self.exporter)?, mib(&self.importer)?, mib(&self.client)?])
     }
@@ -75,7 +143,11 @@ impl Agents {
         Ok(services.len() == names.len() && names.iter().all(|it| services.contains_key(it)))
     }
 
-    async fn run_rounds(&self, rounds: impl Iterator<Item = usize>) -> Result<(), String> {
+    async fn run_rounds(
+        &self,
+        rounds: impl Iterator<Item = usize>,
+        reads: Reads,
+    ) -> Result<(), String> {
         let mut exporter = self.exporter.connect().await?;
         let mut client = self.client.connect().await?;
         let mut importer = self.importer.connect().await?;
@@ -85,8 +157,19 @@ impl Agents {
             let request = format!(
                 "GET {path}?cached HTTP/1.1\r\nHost: 127.0.0.1\r\nX-Consul-Token: {secret}\r\n\r\n"
             );
-            // Either result may still be empty, which takes an entry in the caches too.
-            client.exchange_with_timeout(request.as_bytes()).await?.ensure_success()?;
+            // Any result may still be empty, which takes an entry in the caches too.
+            match reads {
+                Reads::None => {}
+                Reads::WithRoundToken => {
+                    client.exchange_with_timeout(request.as_bytes()).await?.ensure_success()?;
+                }
+                Reads::WithDefaultToken => {
+                    for api in ["health", "catalog"] {
+                        let path = format!("/v1/{api}/service/{}?cached", name_of(round));
+                        send(&mut client, "GET", &path, None).await?;
+                    }
+                }
+            }
             send(&mut importer, "GET", &format!("{path}?{IMPORTED}"), None).await?;
             if let Some(earlier) = round.checked_sub(CLIENTS) {
                 delete(&mut exporter, earlier).await?;
