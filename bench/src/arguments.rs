@@ -104,6 +104,7 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
                     Case::SlowSync,
                     Case::Group,
                     Case::DoctorPeers,
+                    Case::SmallWrites,
                     Case::Reports,
                     Case::Churn,
                     Case::ConsulChurn,

@@ -84,6 +84,8 @@ pub enum Case {
     Failover,
     /// Write latency while three servers compare their state.
     Compare,
+    /// Growth of the cost of small writes with the catalog.
+    SmallWrites,
     /// Memory after many names have come and gone.
     Churn,
     /// Only the part of `Churn` that has Consul's client agent.
@@ -103,7 +105,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 49] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -144,6 +146,7 @@ impl Case {
         Self::Cluster,
         Self::Failover,
         Self::Compare,
+        Self::SmallWrites,
         Self::Churn,
         Self::ConsulChurn,
         Self::Doctor,
@@ -163,6 +166,7 @@ impl Case {
                 | Self::Removals
                 | Self::Failover
                 | Self::Compare
+                | Self::SmallWrites
                 | Self::Churn
                 | Self::ConsulChurn
                 | Self::Doctor
@@ -232,6 +236,7 @@ impl Case {
             Self::Cluster => "cluster",
             Self::Failover => "failover",
             Self::Compare => "compare",
+            Self::SmallWrites => "small-writes",
             Self::Churn => "churn",
             Self::ConsulChurn => "consul-churn",
             Self::Doctor => "doctor",

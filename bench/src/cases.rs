@@ -40,6 +40,7 @@ mod reporting;
 mod session;
 mod setup;
 mod single_writer;
+mod small_writes;
 mod snapshots;
 mod start;
 mod subscribers;
@@ -110,6 +111,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Local => Box::pin(local::run(harness, target)).await,
             Case::Cluster => cluster::run(harness, target).await,
             Case::Failover => failover::run(harness, target).await,
+            Case::SmallWrites => Box::pin(small_writes::run(harness, target)).await,
             Case::Compare => Box::pin(compare::run(harness, target)).await,
             Case::Churn => Box::pin(churn::run(harness, target)).await,
             Case::ConsulChurn => Box::pin(churn::run_with_consul_agent(harness, target)).await,
@@ -125,7 +127,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     // hangs for another reason.
     let waits = match case {
         Case::Churn => 10,
-        Case::SlowSync | Case::Group | Case::DoctorPeers => 4,
+        Case::SmallWrites | Case::SlowSync | Case::Group | Case::DoctorPeers => 4,
         _ => 2,
     };
     let timeout = waits * WAIT_TIMEOUT + 12 * harness.window;

@@ -25,6 +25,10 @@ pub(crate) fn typical_service_name(store: &Store, service: &Key) -> Option<Quali
 pub(crate) fn fill_derived_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
     store.import_usage = count_imports(store);
+    store.local_counts =
+        crate::local_counts::LocalCounts::of(&store.nodes, &store.services, &store.checks);
+    let hosts = store.joined_hosts.rows.iter();
+    store.host_keys = hosts.filter_map(|(key, row)| Some((row.value.id?, key.clone()))).collect();
     fill_node_id_index(store);
     if store.checks_by_status.is_unused() {
         // The Raft indexes of earlier deletions are unknown. Set the floor to the latest change of

@@ -3,7 +3,7 @@
 //! The index is derived from the `config` table and is not stored. It tracks which version of the
 //! table it describes, so writing the table directly only causes a rebuild.
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use imbl::OrdMap;
 use model::{
@@ -29,6 +29,8 @@ struct Contents {
     /// of its kind. It is also in one group per service that it references, keyed by kind,
     /// partition, namespace and lowercase service name.
     groups: OrdMap<(Key, Key), Arc<ConfigEntry>>,
+    /// Number of entries of each kind.
+    counts: BTreeMap<&'static str, usize>,
 }
 
 impl ConfigIndex {
@@ -42,7 +44,7 @@ impl ConfigIndex {
         if self.is_current(table) {
             return;
         }
-        let mut contents = Contents { rows: table.rows.clone(), groups: OrdMap::new() };
+        let mut contents = Contents { rows: table.rows.clone(), ..Contents::default() };
         for (key, row) in &table.rows {
             visits::record();
             contents.insert(key, &row.value);
@@ -58,9 +60,19 @@ impl ConfigIndex {
         for group in before.get(key).map(|row| entry_groups(&row.value)).unwrap_or_default() {
             contents.groups.remove(&(group, key.clone()));
         }
+        if let Some(row) = before.get(key) {
+            contents.counts.entry(row.value.kind()).and_modify(|count| *count -= 1);
+        }
         if let Some(entry) = table.get(key) {
             contents.insert(key, entry);
         }
+    }
+
+    /// Returns the number of entries of each kind that has any.
+    pub(crate) fn counts(&self) -> BTreeMap<&'static str, usize> {
+        let mut counts = self.0.counts.clone();
+        counts.retain(|_, count| *count > 0);
+        counts
     }
 
     /// Returns all config entries of a kind, in key order.
@@ -82,6 +94,7 @@ impl ConfigIndex {
 
 impl Contents {
     fn insert(&mut self, key: &Key, entry: &Arc<ConfigEntry>) {
+        *self.counts.entry(entry.kind()).or_default() += 1;
         for group in entry_groups(entry) {
             self.groups.insert((group, key.clone()), Arc::clone(entry));
         }

@@ -29,16 +29,13 @@ pub(crate) struct Histories {
     pub(crate) lineage: Arc<()>,
     /// The groups that have instances and have changed since the load.
     pub(crate) groups: OrdMap<(GroupBy, Key), History>,
+    /// Number of changes that all groups together retain once their histories are full.
+    pub(crate) capacity: usize,
 }
 
 impl Histories {
     pub(crate) fn starting_at(loaded_at: u64) -> Self {
         Self { loaded_at, ..Self::default() }
-    }
-
-    /// Returns the number of changes that all groups together retain once their histories are full.
-    pub(crate) fn capacity(&self) -> usize {
-        self.groups.values().map(|history| history.limit).sum()
     }
 }
 
@@ -50,7 +47,7 @@ pub(crate) struct History {
     floor: u64,
     newest: Option<Arc<Change>>,
     len: usize,
-    limit: usize,
+    pub(crate) limit: usize,
     /// Number of additions and removals after which the instances are counted again.
     until_recount: usize,
 }

@@ -37,7 +37,7 @@ impl HistorySize {
 pub fn history_sizes(store: &Store) -> [HistorySize; 10] {
     let (replies, reply_bytes) = store.replies.size();
     let groups = store.feed.groups.len();
-    let feed_bytes = groups * GROUP_BYTES + store.feed.capacity() * CHANGE_BYTES;
+    let feed_bytes = groups * GROUP_BYTES + store.feed.capacity * CHANGE_BYTES;
     let deleted = tombstones::count(store);
     [
         HistorySize { name: "tombstones", entries: deleted, bytes: tombstones::bytes(store) },

@@ -37,6 +37,7 @@ mod import_usage;
 mod key;
 mod key_map;
 mod keys;
+mod local_counts;
 mod migration_state;
 mod service_patch;
 mod table;

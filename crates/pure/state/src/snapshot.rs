@@ -121,6 +121,8 @@ macro_rules! document {
                     replies: self.reply_cache.into_iter().collect(),
                     config_index: Default::default(),
                     import_usage: Default::default(),
+                    local_counts: Default::default(),
+                    host_keys: Default::default(),
                     feed: Histories::starting_at(self.index),
                 };
                 store.replies.evicted_index = self.evicted_reply.unwrap_or_default();

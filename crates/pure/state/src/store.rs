@@ -4,11 +4,15 @@
 //! rows, and a write copies only the tree paths that it changes. Readers hold an `Arc` to one
 //! version and never take a lock.
 
+use imbl::OrdSet;
+use model::join::HostId;
+
 use crate::{
     Reply, RequestId, TableId,
     config_index::ConfigIndex,
     feed_history::Histories,
     import_usage::UsageIndex,
+    local_counts::LocalCounts,
     reply_cache::ReplyCache,
     table::{AnyTable, Table},
     tables::tables,
@@ -39,6 +43,10 @@ macro_rules! store {
             /// Size of the imported catalog rows. It is recounted on load and is not part of
             /// snapshots.
             pub(crate) import_usage: UsageIndex,
+            /// Numbers of local catalog rows. They are recounted on load too.
+            pub(crate) local_counts: LocalCounts,
+            /// The ID and key of each row of `joined_hosts` that has an ID. Rebuilt on load.
+            pub(crate) host_keys: OrdSet<(HostId, crate::Key)>,
             /// Recent changes to instances. They are not part of snapshots.
             pub(crate) feed: Histories,
         }
@@ -55,6 +63,8 @@ macro_rules! store {
                     replies: ReplyCache::default(),
                     config_index: ConfigIndex::default(),
                     import_usage: UsageIndex::default(),
+                    local_counts: LocalCounts::default(),
+                    host_keys: OrdSet::new(),
                     feed: Histories::default(),
                 }
             }

@@ -72,6 +72,8 @@ pub(crate) struct Contents<V> {
     /// decreasing when its newest row is deleted. Keys deleted together by [`Self::remove_below`]
     /// share one tombstone at their prefix.
     pub(crate) tombstones: OrdMap<Key, u64>,
+    /// Total length of the keys in `tombstones`, in bytes.
+    tombstone_bytes: usize,
     /// The highest index of any reaped tombstone.
     pub(crate) floor: u64,
     /// Highest Raft index of any row or tombstone in each block of keys.
@@ -111,6 +113,7 @@ impl<V> Clone for Contents<V> {
             id: self.id,
             rows: self.rows.clone(),
             tombstones: self.tombstones.clone(),
+            tombstone_bytes: self.tombstone_bytes,
             floor: self.floor,
             blocks: self.blocks.clone(),
         }
@@ -128,7 +131,9 @@ impl<V> Table<V> {
         tombstones: OrdMap<Key, u64>,
         floor: u64,
     ) -> Self {
-        let mut contents = Contents { id, rows, tombstones, floor, blocks: Blocks::default() };
+        let tombstone_bytes = tombstones.keys().map(|key| key.bytes().len()).sum();
+        let mut contents =
+            Contents { id, rows, tombstones, tombstone_bytes, floor, blocks: Blocks::default() };
         contents.rebuild_blocks();
         Self(Arc::new(contents))
     }
@@ -188,6 +193,24 @@ impl<V> Contents<V> {
         let rows = rows.take_while(move |(key, _)| end.is_none_or(|end| !ptr::eq(*key, end)));
         let tombstones = self.tombstones.range::<_, Key>(range).map(|(key, index)| (key, *index));
         rows.chain(tombstones).inspect(|_| visits::record())
+    }
+
+    /// Returns the keys that were written or deleted after `index`, and scans only their blocks.
+    /// Returns `None` if the tombstone of such a key may have been reaped.
+    pub(crate) fn changed_since(&self, index: u64) -> Option<Vec<Key>> {
+        if self.floor > index {
+            return None;
+        }
+        let all = Key::of(&[]);
+        let mut blocks = self.blocks.below(&all).peekable();
+        let mut keys = Vec::new();
+        while let Some((first, newest)) = blocks.next() {
+            if newest > index {
+                let changes = self.changes(first, blocks.peek().map(|next| next.0));
+                keys.extend(changes.filter(|(_, at)| *at > index).map(|(key, _)| key.clone()));
+            }
+        }
+        Some(keys)
     }
 
     /// Updates the blocks after a row or tombstone was written.
@@ -302,7 +325,7 @@ impl<V> Contents<V> {
         // Check first, because `OrdMap::remove` copies shared tree nodes even when the key is
         // absent.
         if self.tombstones.contains_key(&key) {
-            self.tombstones.remove(&key);
+            self.remove_tombstone(&key);
         }
         self.rows.insert(key.clone(), Row { index, value: value.into() });
         self.record_change(&key, index);
@@ -312,7 +335,7 @@ impl<V> Contents<V> {
         let Some(((first, _), (last, _))) = batch.first().zip(batch.last()) else { return };
         if self.tombstones.get_prev(last).is_some_and(|(deleted, _)| deleted >= first) {
             for (key, _) in &batch {
-                self.tombstones.remove(key);
+                self.remove_tombstone(key);
             }
         }
         if batch.len() == BATCH_SIZE && self.blocks.record_batch(first, last, index) {
@@ -363,15 +386,23 @@ impl<V> Contents<V> {
             let older: Vec<Key> =
                 self.tombstones_below(prefix).map(|(key, _)| key.clone()).collect();
             for key in older {
-                self.tombstones.remove(&key);
+                self.remove_tombstone(&key);
             }
             self.add_tombstone(index, prefix);
         }
         keys
     }
 
+    fn remove_tombstone(&mut self, key: &Key) {
+        if self.tombstones.remove(key).is_some() {
+            self.tombstone_bytes -= key.bytes().len();
+        }
+    }
+
     fn add_tombstone(&mut self, index: u64, key: &Key) {
-        self.tombstones.insert(key.clone(), index);
+        if self.tombstones.insert(key.clone(), index).is_none() {
+            self.tombstone_bytes += key.bytes().len();
+        }
         self.record_change(key, index);
     }
 }
@@ -383,6 +414,9 @@ pub(crate) trait AnyTable {
 
     /// Returns the number of tombstones.
     fn tombstone_count(&self) -> usize;
+
+    /// Returns the total length of the tombstones' keys, in bytes.
+    fn tombstone_key_bytes(&self) -> usize;
 
     /// Returns `true` if [`Self::reap`] would remove anything.
     fn has_tombstones_up_to(&self, index: u64) -> bool;
@@ -416,7 +450,7 @@ impl<V> AnyTable for Table<V> {
             .map(|(key, deleted_at)| (key.clone(), *deleted_at))
             .collect();
         for (key, deleted_at) in old {
-            self.tombstones.remove(&key);
+            self.remove_tombstone(&key);
             self.floor = self.floor.max(deleted_at);
         }
         // A workload that keeps creating and deleting keys, such as a queue, leaves empty blocks
@@ -424,6 +458,10 @@ impl<V> AnyTable for Table<V> {
         if self.blocks.len() > 8 + 8 * (self.rows.len() + self.tombstones.len()) / BLOCK_SIZE {
             self.rebuild_blocks();
         }
+    }
+
+    fn tombstone_key_bytes(&self) -> usize {
+        self.tombstone_bytes
     }
 
     fn row_count(&self) -> usize {

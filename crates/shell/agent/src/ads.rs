@@ -43,7 +43,7 @@ use state::query::NodeServices;
 use throttle::KeyedLogThrottle;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Request, Status, Streaming, body::Body, server::NamedService, service::Routes};
@@ -319,7 +319,7 @@ impl AdsContext {
             for _ in 0..self.counts.balancer.drain(servers, usage, Instant::now()) {
                 self.metrics.count("xds.server.streamDrained");
             }
-            sleep(DRAIN_INTERVAL).await;
+            raft::rt::next_tick(DRAIN_INTERVAL).await;
         }
     }
 

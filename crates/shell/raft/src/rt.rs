@@ -11,6 +11,7 @@ mod worker;
 
 use std::{
     future::Future,
+    sync::OnceLock,
     time::{Duration, SystemTime},
 };
 
@@ -123,6 +124,20 @@ pub async fn sleep_until(deadline: Instant) {
 
 pub async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
+}
+
+/// Sleeps until the next multiple of `period` on a schedule that the whole process shares, so that
+/// periodic tasks need one wake-up together. The sleep lasts at most `period`.
+pub async fn next_tick(period: Duration) {
+    static ORIGIN: OnceLock<Instant> = OnceLock::new();
+    // An origin that outlives a simulation would make the next one irreproducible.
+    if is_simulated() {
+        return sleep(period).await;
+    }
+    let start = now();
+    let age = start.saturating_duration_since(*ORIGIN.get_or_init(|| start));
+    let phase = u64::try_from(age.as_nanos() % period.as_nanos().max(1)).unwrap_or(0);
+    sleep_until(start + period.saturating_sub(Duration::from_nanos(phase))).await;
 }
 
 /// Awaits `future` until `deadline`.

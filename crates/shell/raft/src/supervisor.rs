@@ -137,7 +137,7 @@ impl Supervisor {
             {
                 tracing::debug!(%error, "failed to repair the Raft configuration; retrying");
             }
-            rt::sleep(MAINTENANCE_INTERVAL).await;
+            rt::next_tick(MAINTENANCE_INTERVAL).await;
         }
     }
 

@@ -455,7 +455,7 @@ impl ClusterClient {
         }
     }
 
-    /// Returns object counts for metrics; `None` on a client agent. Scans every service instance.
+    /// Returns object counts for metrics; `None` on a client agent.
     pub fn usage(&self) -> Option<Usage> {
         match &self.backend {
             Backend::Local(local) => Some(local.replica.store().usage()),

@@ -274,7 +274,7 @@ impl ProxyStatuses {
 
     /// Notifies readers of changes, prunes the table, samples the history, and copies the leader's
     /// table while this server is a follower and proxies exist. Returns when the server stops.
-    pub(crate) async fn run(&self, forwarder: &Forwarder, tasks: &Tasks) {
+    pub(crate) async fn run(self: &Arc<Self>, forwarder: &Forwarder, tasks: &Tasks) {
         let mut proxies = self.replica.consensus().watch_tables(&[TableId::ServicesByKind]);
         let mut leadership = self.replica.consensus().leadership();
         let following = async {
@@ -307,8 +307,17 @@ impl ProxyStatuses {
         let sampling = async {
             loop {
                 rt::sleep(history::INTERVAL).await;
-                self.prune();
-                history::sample(self);
+                let statuses = Arc::clone(self);
+                let work = move || {
+                    statuses.prune();
+                    history::sample(&statuses);
+                };
+                // A sample reads every proxy, which would delay the other tasks of this thread.
+                if !has_proxies(&self.replica.store()) {
+                    work();
+                } else if let Err(error) = rt::run_blocking(work).await {
+                    tracing::warn!(%error, "failed to sample the calls of proxies; retrying");
+                }
             }
         };
         tokio::select! {

@@ -1,6 +1,6 @@
 //! Construction, wiring and shutdown of the server's components.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use model::{Caller, Node};
@@ -320,6 +320,16 @@ impl Server {
     /// Returns this server's own view of Raft.
     pub fn local_status(&self) -> LocalStatus {
         self.status.local_status()
+    }
+
+    /// Returns [`LocalStatus::last_contact`] without computing the rest of the status.
+    pub fn store_age(&self) -> Option<Duration> {
+        self.status.store_age()
+    }
+
+    /// Returns the servers in the latest Raft configuration, each with `true` if it is a voter.
+    pub fn raft_servers(&self) -> Vec<(raft::ServerInfo, bool)> {
+        self.replica.consensus().configuration()
     }
 
     /// Returns this server's part in the comparisons of the servers' state.

@@ -186,12 +186,17 @@ impl StatusReporter {
         (node.id == server.node_id).then(|| (version, BTreeMap::clone(&node.meta)))
     }
 
+    pub(crate) fn store_age(&self) -> Option<Duration> {
+        let consensus = self.replica.consensus();
+        (consensus.is_caught_up() && self.replica.gate().is_open())
+            .then(|| consensus.last_contact())
+    }
+
     pub(crate) fn local_status(&self) -> LocalStatus {
         let consensus = self.replica.consensus();
         LocalStatus {
             raft: consensus.stats(),
-            last_contact: (consensus.is_caught_up() && self.replica.gate().is_open())
-                .then(|| consensus.last_contact()),
+            last_contact: self.store_age(),
             apply_version: self.replica.store().apply_version(),
             max_apply_version: consensus.identity().max_apply_version,
             cluster: self.status(),

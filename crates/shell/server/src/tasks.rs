@@ -86,6 +86,14 @@ impl Term {
         }
     }
 
+    /// Like [`Self::sleep`], until [`rt::next_tick`].
+    pub(crate) async fn next_tick(&self, period: Duration) -> bool {
+        tokio::select! {
+            () = rt::next_tick(period) => true,
+            () = self.ended() => false,
+        }
+    }
+
     /// Waits for the next change. If `has_failed` is set, waits at most [`RETRY_INTERVAL`]. Returns
     /// `false` if the term or Raft ends first.
     pub(crate) async fn next_change(&self, changes: &mut TableWatch, has_failed: bool) -> bool {

@@ -1,5 +1,7 @@
 //! Assigns host IDs, and records the services for which a host may have certificates.
 
+use std::sync::Arc;
+
 use model::{
     NodeName, NodeService, Scope, Str, Tenancy,
     acl::Token,
@@ -20,9 +22,31 @@ use crate::{
 const MAX_CERTIFIED_SERVICES: usize = 256;
 const MAX_STRAYS: usize = 100;
 
-/// Finds a host by scanning the table. Prefer [`crate::join::host`] where the name is known.
+/// Finds a host in any partition.
 pub fn by_id(store: &Store, id: HostId) -> Option<&JoinedHost> {
-    store.joined_hosts.rows.values().map(|row| &*row.value).find(|host| host.id == Some(id))
+    let (_, key) = store.host_keys.range((id, Key::of(&[]))..).next()?;
+    store.joined_hosts.get(key).map(|host| &**host).filter(|host| host.id == Some(id))
+}
+
+/// Writes a row of `joined_hosts` as it is, and updates `host_keys` to match.
+pub(super) fn put_row(tx: &mut Transaction<'_>, key: Key, host: JoinedHost) {
+    unindex(tx.store, &key);
+    if let Some(id) = host.id {
+        tx.store.host_keys.insert((id, key.clone()));
+    }
+    tx.put(|store| &mut store.joined_hosts, key, host);
+}
+
+/// Removes a row from `joined_hosts`, and updates `host_keys` to match.
+pub(super) fn remove_row(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<JoinedHost>> {
+    unindex(tx.store, key);
+    tx.remove(|store| &mut store.joined_hosts, key)
+}
+
+fn unindex(store: &mut Store, key: &Key) {
+    if let Some(id) = store.joined_hosts.get(key).and_then(|host| host.id) {
+        store.host_keys.remove(&(id, key.clone()));
+    }
 }
 
 /// Returns the command that must succeed before the host `id` gets a certificate for `service`, if
@@ -88,7 +112,7 @@ pub(super) fn certify_any(tx: &mut Transaction<'_>, id: HostId) -> Reply {
     let Some(mut host) = by_id(tx.store, id).cloned() else { return Reply::Bool(false) };
     host.services.any = true;
     let key = node_key(&Scope::local(&host.partition), &host.node);
-    tx.put(|store| &mut store.joined_hosts, key, host);
+    put_row(tx, key, host);
     Reply::Bool(true)
 }
 
@@ -116,7 +140,7 @@ pub(super) fn put(tx: &mut Transaction<'_>, key: Key, mut host: JoinedHost) {
             }
         }
     }
-    tx.put(|store| &mut store.joined_hosts, key, host);
+    put_row(tx, key, host);
 }
 
 /// Returns the ID that a host has or will get. It derives from a random accessor ID, so a snapshot
@@ -139,4 +163,32 @@ fn add_purpose(services: &mut CertifiedServices, purpose: &TokenPurpose) {
 /// Returns `true` if any partition has a host from `cluster init` or `cluster join`.
 pub fn has_joined_hosts(store: &Store) -> bool {
     store.joined_hosts.rows.values().next().is_some()
+}
+
+#[test]
+fn lookup_by_id_follows_replacements_removals_and_snapshots() {
+    let key = |node: &str| node_key(&Scope::default(), node);
+    let mut store = Store::default();
+    let tx = &mut Transaction::new(&mut store);
+    for (node, id) in [("a", 1), ("b", 2), ("c", 3), ("a", 4)] {
+        let host = JoinedHost {
+            node: node.into(),
+            partition: DEFAULT.into(),
+            claim: None,
+            tokens: Vec::new(),
+            id: Some(HostId(id)),
+            services: CertifiedServices::default(),
+            node_id: "".into(),
+            address: "".into(),
+            first_join_token: "".into(),
+            service_join_tokens: Vec::new(),
+            unmarked_until: None,
+        };
+        put_row(tx, key(node), host);
+    }
+    remove_row(tx, &key("b"));
+    let found = [1, 2, 3, 4].map(|id| by_id(&store, HostId(id)).map(|host| host.node.as_str()));
+    assert_eq!(found, [None, None, Some("c"), Some("a")]);
+    let loaded = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();
+    assert_eq!(loaded.host_keys, store.host_keys);
 }

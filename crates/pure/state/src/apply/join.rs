@@ -399,7 +399,7 @@ pub(super) fn remove_host(
 
 /// Deletes a host's row, and the policies of its tokens.
 pub(super) fn remove_row(tx: &mut Transaction<'_>, partition: &Str, node: &NodeName) {
-    let row = tx.remove(|store| &mut store.joined_hosts, &host_key(partition, node));
+    let row = hosts::remove_row(tx, &host_key(partition, node));
     for token in row.iter().flat_map(|row| &row.tokens) {
         remove_policy(tx, partition, token);
     }
@@ -414,6 +414,6 @@ pub(super) fn remove_partition(tx: &mut Transaction<'_>, partition: &str) {
     let keys: Vec<Key> = hosts.chain(reserved).cloned().collect();
     for key in &keys {
         tx.remove(|store| &mut store.reserved_names, key);
-        tx.remove(|store| &mut store.joined_hosts, key);
+        hosts::remove_row(tx, key);
     }
 }

@@ -3,7 +3,7 @@
 
 use model::{Node, join::JoinedHost};
 
-use super::{agent_ca, transaction::Transaction};
+use super::{agent_ca, hosts, transaction::Transaction};
 use crate::{Key, Store, apply_version::REMOVALS_VERSION};
 
 /// Maximum number of reserved names.
@@ -26,7 +26,7 @@ pub(super) fn reserve(tx: &mut Transaction<'_>, key: Key, removed: &Node) {
         let node_id = removed.id.clone();
         let host =
             JoinedHost { node_id, address: removed.address.clone(), ..JoinedHost::clone(host) };
-        tx.put(|store| &mut store.joined_hosts, key, host);
+        hosts::put_row(tx, key, host);
     } else if agent_ca::stored(tx.store).is_some() {
         tx.put(|store| &mut store.reserved_names, key, ());
         release_oldest(tx);

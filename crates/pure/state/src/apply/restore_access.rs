@@ -12,7 +12,8 @@ use model::{
 };
 
 use super::{
-    acl, awaited_nodes, catalog, join, leaf_horizon, reserved_names, transaction::Transaction,
+    acl, awaited_nodes, catalog, hosts, join, leaf_horizon, reserved_names,
+    transaction::Transaction,
 };
 use crate::{
     ApplyError, Key, Store,
@@ -180,7 +181,7 @@ fn keep_host(
     if tx.store.nodes.get(key).zip(running.nodes.get(key)).is_some_and(|(a, b)| a.id != b.id) {
         catalog::remove_node(tx, &Scope::local(&host.partition), &host.node);
     }
-    tx.put(|store| &mut store.joined_hosts, key.clone(), host.clone());
+    hosts::put_row(tx, key.clone(), host.clone());
     let mut result = Ok(());
     for token in &host.tokens {
         if let Some(token) = running.acl_token(token.secret_id.expose(), tx.now())

@@ -5,7 +5,7 @@ use model::{
     join::{GATEWAY_SERVICE, HostToken, JoinError, JoinedHost, RotationStep},
 };
 
-use super::{acl, join, transaction::Transaction};
+use super::{acl, hosts, join, transaction::Transaction};
 use crate::{ApplyError, Key, Reply, keys::acl_key};
 
 pub(super) fn apply(tx: &mut Transaction<'_>, step: &RotationStep) -> Result<Reply, ApplyError> {
@@ -36,7 +36,7 @@ pub(super) fn apply(tx: &mut Transaction<'_>, step: &RotationStep) -> Result<Rep
             _ => {}
         }
     }
-    tx.put(|store| &mut store.joined_hosts, join::host_key(partition, node), host);
+    hosts::put_row(tx, join::host_key(partition, node), host);
     Ok(Reply::Done)
 }
 

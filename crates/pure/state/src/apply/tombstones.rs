@@ -10,7 +10,7 @@ use std::{collections::VecDeque, time::Duration};
 use super::{
     import_staging, peering_tombstones, session, transaction::Transaction, virtual_addresses,
 };
-use crate::{Reply, Store, apply_version::LEFTOVER_ROWS_VERSION};
+use crate::{Reply, Store, apply_version::LEFTOVER_ROWS_VERSION, table::visits};
 
 /// Interval at which the leader calls [`Schedule::tick`].
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -128,13 +128,16 @@ pub fn count(store: &Store) -> usize {
 
 /// Returns the approximate size of all tombstones, in bytes.
 pub(crate) fn bytes(store: &Store) -> usize {
-    sizes(store).map(|(_, size)| size).sum()
+    let keys: usize = store.each_table().map(|table| table.tombstone_key_bytes()).sum();
+    keys + count(store) * TOMBSTONE_BYTES
 }
 
 /// Yields the index and the approximate size of each tombstone.
 fn sizes(store: &Store) -> impl Iterator<Item = (u64, usize)> {
     let tombstones = store.each_table().flat_map(|table| table.tombstone_map().iter());
-    tombstones.map(|(key, index)| (*index, TOMBSTONE_BYTES + key.bytes().len()))
+    tombstones
+        .inspect(|_| visits::record())
+        .map(|(key, index)| (*index, TOMBSTONE_BYTES + key.bytes().len()))
 }
 
 #[cfg(test)]

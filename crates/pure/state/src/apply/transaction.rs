@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::{Indexed, Timestamp, change::Change};
 
-use crate::{Key, Store, Touched, import_usage::Charged, table::Table};
+use crate::{Key, Store, Touched, import_usage::Charged, local_counts::Counted, table::Table};
 
 /// Write access to the store while one command is applied. A transaction records the rows it
 /// changes, so that blocking queries can be woken. It cannot roll back; [`Store::apply`] does that
@@ -94,8 +94,8 @@ impl<'s> Transaction<'s> {
         Some(RowChange { before, after })
     }
 
-    /// Like [`Self::put_row`] for a node, instance or check. Keeps the import usage current.
-    pub(super) fn put_catalog_row<V: Indexed + Charged>(
+    /// Like [`Self::put_row`] for a node, instance or check. Keeps the usage counts current.
+    pub(super) fn put_catalog_row<V: Indexed + Charged + Counted>(
         &mut self,
         table: fn(&mut Store) -> &mut Table<V>,
         key: &Key,
@@ -103,17 +103,19 @@ impl<'s> Transaction<'s> {
     ) -> Option<RowChange<V>> {
         let change = self.put_row(table, key.clone(), row)?;
         self.store.import_usage.record(key, change.before.as_deref(), Some(&*change.after));
+        self.store.local_counts.record(key, change.before.as_deref(), Some(&*change.after));
         Some(change)
     }
 
-    /// Like [`Self::remove`] for a node, instance or check. Keeps the import usage current.
-    pub(super) fn remove_catalog_row<V: Charged>(
+    /// Like [`Self::remove`] for a node, instance or check. Keeps the usage counts current.
+    pub(super) fn remove_catalog_row<V: Charged + Counted>(
         &mut self,
         table: fn(&mut Store) -> &mut Table<V>,
         key: &Key,
     ) -> Option<Arc<V>> {
         let removed = self.remove(table, key)?;
         self.store.import_usage.record(key, Some(&*removed), None);
+        self.store.local_counts.record(key, Some(&*removed), None);
         Some(removed)
     }
 }

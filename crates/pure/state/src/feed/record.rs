@@ -107,7 +107,7 @@ fn append_history(store: &mut Store, group: &InstanceGroup, changes: &[Change]) 
     let id = (group.by, group.prefix.clone());
     let added_or_removed = changes.iter().filter(|it| it.extent == Extent::Membership).count();
     if added_or_removed > 0 && group.is_empty(store) {
-        store.feed.groups.remove(&id);
+        store.feed.capacity -= store.feed.groups.remove(&id).map_or(0, |history| history.limit);
         return;
     }
     let index = store.index;
@@ -116,8 +116,12 @@ fn append_history(store: &mut Store, group: &InstanceGroup, changes: &[Change]) 
         // A group without a history was either unchanged since the store was loaded, or empty. If
         // it was empty, its earlier removals are unknown, so its history starts at this index.
         let existed = table.range(&group.prefix).any(|(_, row)| row.index < index);
-        History::starting_at(if existed { 0 } else { index })
+        let history = History::starting_at(if existed { 0 } else { index });
+        store.feed.capacity += history.limit;
+        history
     });
+    store.feed.capacity -= history.limit;
     history.resize(added_or_removed, |max| table.range(&group.prefix).take(max).count());
+    store.feed.capacity += history.limit;
     history.record(index, changes.iter().map(|change| &change.key));
 }

@@ -75,6 +75,28 @@ pub struct ServiceList {
     pub namespace: Str,
 }
 
+impl ServiceList {
+    /// Returns the sorted names without their tags. Unless the visibility of a name depends on its
+    /// nodes, this reads one instance of each service, and returns that instance's spelling.
+    pub(crate) fn names(&self, reader: &Reader<'_>) -> Vec<ServiceName> {
+        let Self { scope, namespace } = self;
+        let is_one_local_namespace = scope.is_local() && &**namespace != ALL_NAMESPACES;
+        let sees_all_nodes = reader.authorizer.is_none_or(|acl| {
+            is_one_local_namespace && acl.can_read_all_nodes_in(scope, namespace)
+        });
+        if !sees_all_nodes {
+            return reader.query(self).into_keys().collect();
+        }
+        let mut names = read::first_spellings(reader, scope, namespace);
+        if let Some(acl) = reader.authorizer {
+            let total = names.len();
+            names.retain(|name| acl.can_read_service(scope, namespace, name));
+            reader.mark_filtered(names.len() < total);
+        }
+        names.into_iter().collect()
+    }
+}
+
 impl StoreQuery for ServiceList {
     type Rows = BTreeMap<ServiceName, Vec<Str>>;
 

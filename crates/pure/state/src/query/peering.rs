@@ -8,6 +8,7 @@ use model::{
         Access::{Read, Write},
         Permission, Required, Resource,
     },
+    catalog::SIDECAR_SUFFIX,
     connect::{CaConfiguration, CaRoots, CaState},
     peering::{Peering, PeeringSecrets, PeeringTerms, StoredPeering, TrustBundle},
     tenancy::{ALL_PARTITIONS, default_name},
@@ -17,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::{Filter, KeyListPolicy, LeaderView, Query, StoreQuery};
 use crate::{
     Key, Reader, Store,
-    keys::{peering_key, scope_prefix},
+    backfill::typical_service_name,
+    keys::{peering_key, scope_prefix, service_key_from_name_index},
 };
 
 /// Query for a peering by name.
@@ -339,13 +341,15 @@ impl Store {
     /// Returns the services imported from a peer, excluding proxies and gateways.
     pub fn imported_services(&self, partition: &str, peer: &str) -> BTreeSet<QualifiedName> {
         let prefix = scope_prefix(&Scope::peer(partition, peer));
-        let typical = self.services.range(&prefix).filter(|(_, row)| row.value.kind.is_typical());
-        typical
-            .map(|(_, row)| QualifiedName {
-                namespace: row.value.namespace.clone(),
-                name: row.value.service.clone(),
-            })
-            .collect()
+        let name = |key: &Key| {
+            let first = self.services.get(&service_key_from_name_index(key)?)?;
+            // Do not search the instances of a synthetic proxy for a typical one.
+            if !first.kind.is_typical() && first.service.ends_with(SIDECAR_SUFFIX) {
+                return None;
+            }
+            typical_service_name(self, &key.head(4)?)
+        };
+        self.services_by_name.groups(&prefix, 4).filter_map(name).collect()
     }
 
     pub fn peering_secrets(&self, id: &str) -> Option<Arc<PeeringSecrets>> {

@@ -437,7 +437,7 @@ impl<'r, 's> Checker<'r, 's> {
         };
         let all = query::ServiceList { scope: scope.clone(), namespace: namespace.clone() };
         Err(self.absent(kind, problem, name, |reader| {
-            let names = reader.query(&all).into_keys().map(Str::from);
+            let names = all.names(reader).into_iter().map(Str::from);
             names.filter(|name| &**name != CONSUL_SERVICE_NAME).collect()
         }))
     }

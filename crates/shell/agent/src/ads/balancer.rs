@@ -28,9 +28,6 @@ const MAX_DRAINS: usize = 10;
 /// Time for which a drained proxy is rejected. Envoy reopens its stream before `consul-dataplane`
 /// has changed servers, and that stream would stay here.
 const RETURN_DELAY: Duration = Duration::from_secs(5);
-/// Time for which the computed stream limit is reused, because counting the proxies scans the
-/// catalog.
-const LIMIT_TTL: Duration = Duration::from_secs(10);
 
 /// Returns the number of streams above which one of `servers` healthy servers drains: an equal
 /// share of the catalog's proxies, plus 10 %.
@@ -52,14 +49,6 @@ struct State {
     /// The recently drained proxies, with the time at which each may return.
     drained: BTreeMap<CatalogProxy, Instant>,
     overloaded_since: Option<Instant>,
-    limit: Option<CachedLimit>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct CachedLimit {
-    streams: usize,
-    servers: usize,
-    expires_at: Instant,
 }
 
 #[derive(Debug)]
@@ -102,7 +91,7 @@ impl Balancer {
     pub(super) fn drain(&self, servers: usize, usage: impl Fn() -> Usage, now: Instant) -> usize {
         let state = &mut *self.0.lock();
         state.drained.retain(|_, until| now < *until);
-        let excess = state.excess(servers, usage, now);
+        let excess = state.excess(servers, usage);
         if excess == 0 {
             state.overloaded_since = None;
             return 0;
@@ -125,17 +114,11 @@ impl Balancer {
 }
 
 impl State {
-    fn excess(&mut self, servers: usize, usage: impl Fn() -> Usage, now: Instant) -> usize {
+    fn excess(&self, servers: usize, usage: impl Fn() -> Usage) -> usize {
         if servers < 2 || self.streams.len() <= MIN_LIMIT {
             return 0;
         }
-        self.limit = self.limit.filter(|it| it.servers == servers && now < it.expires_at);
-        let limit = self.limit.get_or_insert_with(|| CachedLimit {
-            streams: stream_limit(&usage(), servers),
-            servers,
-            expires_at: now + LIMIT_TTL,
-        });
-        self.streams.len().saturating_sub(limit.streams)
+        self.streams.len().saturating_sub(stream_limit(&usage(), servers))
     }
 }
 

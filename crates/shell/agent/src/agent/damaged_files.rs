@@ -154,11 +154,12 @@ async fn update_voters(server: &Server, data_dir: &Path) {
     let mut saved = KnownVoters::load(data_dir);
     loop {
         let knows_other_servers = count_servers(&members.borrow_and_update()) > 1;
-        let status = server.local_status();
+        let is_caught_up = server.store_age().is_some();
+        let servers = server.cluster().known_status().servers;
         let cluster_id = server.cluster_id();
-        let current = if status.last_contact.is_some() {
+        let current = if is_caught_up {
             let local_id = &server.options().node_id;
-            cluster_id.and_then(|id| KnownVoters::new(id, &status.cluster.servers, local_id))
+            cluster_id.and_then(|id| KnownVoters::new(id, &servers, local_id))
         } else {
             // A server that catches up passes through old configurations, so keep the record,
             // unless it belongs to an earlier log.
@@ -185,11 +186,11 @@ async fn update_voters(server: &Server, data_dir: &Path) {
             }
         }
         // A lone server runs no timer.
-        let is_alone = !knows_other_servers && status.cluster.servers.len() <= 1 && saved.is_none();
+        let is_alone = !knows_other_servers && servers.len() <= 1 && saved.is_none();
         if is_alone && members.changed().await.is_err() {
             return;
         }
-        sleep(ROUND_INTERVAL).await;
+        raft::rt::next_tick(ROUND_INTERVAL).await;
     }
 }
 

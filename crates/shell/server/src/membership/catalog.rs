@@ -6,9 +6,11 @@
 //! its agent for `reconnect_timeout`.
 
 mod plan;
+mod selection;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -26,11 +28,12 @@ use crate::{
     },
     replica::Replica,
 };
-use plan::{Change, View, failure, plan};
+use plan::{Change, Plan, View, failure, plan};
+use selection::{Selection, Selector};
 
-/// Interval between comparisons if nothing changes.
+/// Interval between comparisons of all names. The others visit only what has changed.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum pause between comparisons, each of which visits every member.
+/// Minimum pause between comparisons, so that each handles many changes.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Time in which a running agent finds restarted servers. It exceeds the default `retry_interval`.
@@ -39,6 +42,8 @@ const ABSENCE_GRACE: Duration = Duration::from_secs(40);
 const MAX_CONCURRENT_CHANGES: usize = 32;
 /// Maximum number of nodes in one [`Command::NodesAwait`].
 const AWAIT_BATCH_SIZE: usize = 256;
+/// Maximum number of names that are compared on the runtime's own threads.
+const MAX_INLINE_NAMES: usize = 64;
 
 const WATCHED_TABLES: &[TableId] = &[TableId::Nodes, TableId::AwaitedNodes, TableId::Partitions];
 
@@ -47,7 +52,9 @@ struct Reconciler<'a> {
     replica: &'a Replica,
     self_registration: &'a SelfRegistration,
     /// See [`View::known`].
-    known: BTreeSet<NodeName>,
+    known: Arc<BTreeSet<NodeName>>,
+    selector: Selector,
+    next_full_comparison: Instant,
     /// The last description of each server's node that was written in this term.
     written: BTreeMap<Str, Registration>,
     /// Time at which each absent node was first missed, by partition and name.
@@ -67,7 +74,9 @@ pub(crate) async fn reconcile_members(
     let mut reconciler = Reconciler {
         replica,
         self_registration,
-        known: BTreeSet::new(),
+        known: Arc::default(),
+        selector: Selector::default(),
+        next_full_comparison: rt::now(),
         written: BTreeMap::new(),
         absent_since: BTreeMap::new(),
         conflicts: BTreeSet::new(),
@@ -100,17 +109,11 @@ impl Reconciler<'_> {
         let changed =
             described.clone().filter(|(name, rows)| self.written.get(*name) != Some(rows));
         let changed_servers = changed.map(|(name, _)| name.clone()).collect();
-        let left = self.replica.options().links.gossip.unknown_left();
-        let unknown_left = left.iter().map(|name| NodeName::of(name).folded()).collect();
-        let plan = plan(View {
-            store: &self.replica.store(),
-            members,
-            servers,
-            leader: &self.self_registration.local_node(),
-            known: &self.known,
-            unknown_left: &unknown_left,
-            changed_servers: &changed_servers,
-        });
+        let Ok((plan, selection)) = self.compare(members, servers, changed_servers).await else {
+            self.selector.revisit_all();
+            return rt::now() + RETRY_PAUSE;
+        };
+        plan.unsettled().for_each(|name| self.selector.revisit(name));
         let conflicts: BTreeSet<Str> = plan.conflicts.iter().map(|it| it.0.clone()).collect();
         for member in self.conflicts.difference(&conflicts) {
             Failure::Membership.clear(member);
@@ -122,14 +125,72 @@ impl Reconciler<'_> {
             }
         }
         let failed = self.commit(plan.changes).await;
-        // A reaped member stays known until its node is gone.
-        self.known.retain(|name| failed.iter().any(|node| node.folded() == *name));
-        self.known.extend(members.keys().map(|name| NodeName::of(name).folded()));
+        self.update_known(members, selection, &failed);
         let written = described.filter(|(name, _)| !failed.contains::<str>(name));
         self.written = written.map(|(name, rows)| (name.clone(), rows.clone())).collect();
         let pause = if failed.is_empty() { RECONCILE_INTERVAL } else { RETRY_PAUSE };
-        let next = rt::now() + pause;
+        let next = self.next_full_comparison.min(rt::now() + pause);
         self.fail_absent_nodes(plan.absent).await.map_or(next, |due| due.min(next))
+    }
+
+    /// Plans the corrections, and returns them with the names that were compared.
+    async fn compare(
+        &mut self,
+        members: &Members,
+        servers: &[RosterEntry],
+        changed_servers: BTreeSet<Str>,
+    ) -> Result<(Plan, Option<Selection>), rt::Closed> {
+        if rt::now() >= self.next_full_comparison {
+            self.next_full_comparison = rt::now() + RECONCILE_INTERVAL;
+            self.selector.revisit_all();
+        }
+        let left = self.replica.options().links.gossip.unknown_left();
+        left.iter().for_each(|name| self.selector.revisit(name));
+        let store = self.replica.store();
+        let selection = self.selector.select(&store, members, servers);
+        let is_small = selection.as_ref().is_some_and(|names| names.len() <= MAX_INLINE_NAMES);
+        let members = Members::clone(members);
+        let servers = servers.to_vec();
+        let leader = self.self_registration.local_node();
+        let known = Arc::clone(&self.known);
+        let work = move || {
+            let unknown_left = left.iter().map(|name| NodeName::of(name).folded()).collect();
+            let plan = plan(View {
+                store: &store,
+                members: &members,
+                selection: selection.as_ref(),
+                servers: &servers,
+                leader: &leader,
+                known: &known,
+                unknown_left: &unknown_left,
+                changed_servers: &changed_servers,
+            });
+            (plan, selection)
+        };
+        if is_small { Ok(work()) } else { rt::run_blocking(work).await }
+    }
+
+    /// Records the compared members as known. A reaped member stays known until its node is gone.
+    fn update_known(
+        &mut self,
+        members: &Members,
+        selection: Option<Selection>,
+        failed: &BTreeSet<NodeName>,
+    ) {
+        let failed: BTreeSet<NodeName> = failed.iter().map(|name| name.folded()).collect();
+        let known = Arc::make_mut(&mut self.known);
+        let Some(selection) = selection else {
+            known.retain(|name| failed.contains(name));
+            known.extend(members.keys().map(|name| NodeName::of(name).folded()));
+            return;
+        };
+        for (name, members) in selection {
+            if !members.is_empty() {
+                known.insert(name);
+            } else if !failed.contains(&name) {
+                known.remove(&name);
+            }
+        }
     }
 
     /// Commits the changes, and returns the nodes for which that failed.

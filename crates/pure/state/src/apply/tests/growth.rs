@@ -201,6 +201,93 @@ fn backfills_indexes_missing_from_snapshot() {
     assert!(read.service_names.rows.keys().eq(store.service_names.rows.keys()));
 }
 
+fn remove_node(node: &str) -> Command {
+    Command::Deregister(Deregistration {
+        scope: Scope::default(),
+        node: node.into(),
+        namespace: "default".into(),
+        service_id: "".into(),
+        check_id: "".into(),
+    })
+}
+
+#[test]
+fn finds_changed_nodes_without_reading_the_others() {
+    let mut store = store_with_instances(300);
+    let epoch = start_peering(&mut store, "beta", "id-1");
+    let since = store.index();
+    apply(&mut store, register("New", "db", "db", "passing"));
+    apply(&mut store, remove_node("n150"));
+    apply(&mut store, import("id-1", epoch, "db", vec![instance("far", "db", "db", "passing")]));
+    let visited = visits::count_during(|| {
+        let names = crate::AgentNode::changed_since(&store, since).unwrap();
+        assert_eq!(names.iter().map(model::NodeName::as_str).collect::<Vec<_>>(), ["n150", "new"]);
+    });
+    assert!(visited < 120, "{visited}");
+    let index = store.index();
+    apply(&mut store, Command::ReapTombstones { index });
+    assert_eq!(crate::AgentNode::changed_since(&store, since), None);
+}
+
+#[test]
+fn usage_follows_writes_and_reads_no_rows() {
+    let mut store = store_with_instances(20);
+    export_everything(&mut store);
+    let epoch = start_peering(&mut store, "beta", "id-1");
+    apply(&mut store, import("id-1", epoch, "far", vec![instance("n", "far", "far", "passing")]));
+    apply(&mut store, register("n1", "renamed", "web-1", "passing"));
+    apply(&mut store, register("n2", "removed", "web-2", "passing"));
+    apply(&mut store, remove_node("n2"));
+    let Command::Register(mut native) = register("n3", "web", "web-3", "passing") else {
+        panic!("not a registration")
+    };
+    native.service.as_mut().unwrap().connect.native = true;
+    apply(&mut store, Command::Register(native));
+    assert_eq!(visits::count_during(|| drop(store.usage())), 0);
+    let usage = store.usage();
+    assert_eq!([usage.nodes, usage.service_instances, usage.checks], [19; 3]);
+    assert_eq!([usage.services, usage.mesh_instances["connect-native"]], [2, 1]);
+    assert_eq!(Vec::from_iter(usage.config_entries), [("exported-services", 1)]);
+}
+
+#[test]
+fn checking_the_tombstone_budget_reads_no_tombstones() {
+    let mut store = store_with_instances(3);
+    let mut schedule = tombstones::Schedule::new(&store);
+    apply(&mut store, remove_node("n1"));
+    assert_ne!(tombstones::bytes(&store), 0);
+    assert_eq!(visits::count_during(|| assert_eq!(schedule.tick(&store), None)), 0);
+}
+
+#[test]
+fn suggesting_a_service_name_skips_most_instances() {
+    use crate::references::{CheckReferences, Reference};
+
+    let store = store_with_instances(300);
+    let service = QualifiedName::in_default_namespace("wbe");
+    let reference = Reference::Service { scope: Scope::default(), service, subset: "".into() };
+    let query = CheckReferences { references: vec![reference] };
+    let visited = visits::count_during(|| {
+        let missing = query.read(&crate::Reader::new(&store));
+        assert!(missing[0].problem.ends_with("did you mean web?"), "{missing:?}");
+    });
+    // Computing the index visits each block of keys, and blocks are small in tests.
+    assert!(visited < 150, "{visited}");
+}
+
+#[test]
+fn listing_imported_services_skips_most_instances() {
+    let mut store = Store::default();
+    let epoch = start_peering(&mut store, "beta", "id-1");
+    let rows = (0..50).map(|it| instance(&format!("n{it}"), "Db", "db", "passing")).collect();
+    apply(&mut store, import("id-1", epoch, "Db", rows));
+    let visited = visits::count_during(|| {
+        let names = Vec::from_iter(store.imported_services("default", "beta"));
+        assert_eq!(names, [QualifiedName::in_default_namespace("Db")]);
+    });
+    assert!(visited < 10, "{visited}");
+}
+
 #[test]
 fn key_listing_scales_with_folder_count() {
     let visited = |count: usize| {

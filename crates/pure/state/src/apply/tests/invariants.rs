@@ -173,6 +173,11 @@ proptest! {
         let bytes = one.write_snapshot().unwrap();
         prop_assert_eq!(&bytes, &two.write_snapshot().unwrap());
         let restored = Store::read_snapshot(&bytes).unwrap();
+        // Loading recounts what the commands have kept as running sums.
+        prop_assert_eq!(restored.usage(), one.usage());
+        prop_assert_eq!(tombstones::bytes(&restored), tombstones::bytes(&one));
+        let capacity: usize = one.feed.groups.values().map(|history| history.limit).sum();
+        prop_assert_eq!(one.feed.capacity, capacity);
         for query in queries() {
             prop_assert_eq!(query.probe(&restored), query.probe(&one));
         }

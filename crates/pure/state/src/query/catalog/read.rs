@@ -181,6 +181,19 @@ pub(super) fn service_names(
     names.into_iter().map(|(name, tags)| (name, tags.into_iter().collect())).collect()
 }
 
+/// Returns the name of each service as its first instance spells it.
+pub(super) fn first_spellings(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+) -> BTreeSet<ServiceName> {
+    let store = reader.store;
+    let prefix = namespace_prefix(scope, namespace);
+    reader.watch(&store.services_by_name, &prefix);
+    let keys = store.services_by_name.groups(&prefix, 4).filter_map(service_key_from_name_index);
+    keys.filter_map(|key| Some(store.services.get(&key)?.service.clone())).collect()
+}
+
 pub(super) fn checks_of_node(
     reader: &Reader<'_>,
     scope: &Scope,

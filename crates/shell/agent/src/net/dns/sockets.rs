@@ -14,8 +14,9 @@ use super::datagrams::DatagramSocket;
 use crate::net::bind;
 
 /// Read timeout of the UDP sockets. After each timeout the receiving thread checks for shutdown, in
-/// case the shutdown did not wake it.
-const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// case the shutdown did not wake it. On Linux, shutting down an unconnected socket does wake it.
+const SHUTDOWN_POLL_INTERVAL: Duration =
+    Duration::from_secs(if cfg!(target_os = "linux") { 30 } else { 1 });
 /// Number of attempts to find an ephemeral port that is free for both UDP and TCP.
 const BIND_ATTEMPTS: u32 = 16;
 

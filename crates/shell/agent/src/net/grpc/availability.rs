@@ -16,7 +16,10 @@ use model::{
     member::{MemberStatus, Members, tag},
     tenancy::DEFAULT,
 };
-use server::{Server, ServerStatus};
+use parking_lot::Mutex;
+use raft::{ServerInfo, rt};
+use server::Server;
+use state::Store;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -60,7 +63,15 @@ struct Observation {
     /// `None` until the server has caught up with a leader.
     store_age: Option<Duration>,
     is_quarantined: bool,
-    servers: Vec<HealthyServer>,
+    /// `None` if nothing that the list depends on has changed since the last observation.
+    servers: Option<Vec<HealthyServer>>,
+}
+
+/// Everything that the list of healthy servers depends on. None of it changes with time alone.
+struct ListInputs {
+    members: Members,
+    servers: Vec<(ServerInfo, bool)>,
+    store_index: u64,
 }
 
 type Observer = Box<dyn Fn() -> Observation + Send + Sync>;
@@ -86,9 +97,10 @@ impl fmt::Debug for Availability {
 impl Availability {
     pub(crate) fn new(server: Option<Server>, members: watch::Receiver<Members>) -> Self {
         Self::with_observer(server.map(|server| -> Observer {
+            let listed = Mutex::new(None);
             Box::new(move || {
                 let members = members.borrow().clone();
-                observe(&server, &members)
+                observe(&server, members, &mut listed.lock())
             })
         }))
     }
@@ -141,7 +153,7 @@ impl Availability {
     pub(crate) async fn monitor(&self) {
         loop {
             self.refresh();
-            tokio::time::sleep(OBSERVATION_INTERVAL).await;
+            rt::next_tick(OBSERVATION_INTERVAL).await;
         }
     }
 
@@ -159,7 +171,11 @@ impl Availability {
         // Observing under the lock keeps an older observation from replacing a newer one.
         self.0.state.send_if_modified(|state| {
             let Observation { store_age, is_quarantined, servers } = observe();
-            self.0.servers.send_if_modified(|known| std::mem::replace(known, servers) != *known);
+            if let Some(servers) = servers {
+                self.0
+                    .servers
+                    .send_if_modified(|known| std::mem::replace(known, servers) != *known);
+            }
             let next = match store_age {
                 _ if *state == State::Withdrawn => State::Withdrawn,
                 _ if is_quarantined => State::Quarantined,
@@ -172,32 +188,52 @@ impl Availability {
     }
 }
 
+/// Reads the store's age anew, and lists the servers if their inputs differ from `listed`.
+fn observe(server: &Server, members: Members, listed: &mut Option<ListInputs>) -> Observation {
+    let store = server.store();
+    let mut servers = server.raft_servers();
+    servers.sort_by(|a, b| a.0.name.cmp(&b.0.name));
+    let store_index = store.index();
+    let is_listed = listed.as_ref().is_some_and(|last| {
+        Arc::ptr_eq(&last.members, &members)
+            && last.servers == servers
+            && last.store_index == store_index
+    });
+    let healthy = (!is_listed).then(|| healthy_servers(&store, &members, &servers));
+    *listed = Some(ListInputs { members, servers, store_index });
+    Observation {
+        store_age: server.store_age(),
+        is_quarantined: server.is_quarantined(),
+        servers: healthy,
+    }
+}
+
 /// Lists the voters and read replicas that gossip reports alive. Clients send their tokens to these
 /// servers, so the list comes from the Raft configuration and not from the catalog.
-fn observe(server: &Server, members: &Members) -> Observation {
-    let status = server.local_status();
-    let store = server.store();
-    let healthy = |candidate: &ServerStatus| {
-        let member = members.get(&candidate.node)?;
-        let is_ready = candidate.is_voter || member.tag(tag::READ_REPLICA).is_some();
+fn healthy_servers(
+    store: &Store,
+    members: &Members,
+    servers: &[(ServerInfo, bool)],
+) -> Vec<HealthyServer> {
+    let healthy = |(candidate, is_voter): &(ServerInfo, bool)| {
+        let member = members.get(&candidate.name)?;
+        let is_ready = *is_voter || member.tag(tag::READ_REPLICA).is_some();
         let is_alive =
-            member.status == MemberStatus::Alive && member.node_id() == Some(&*candidate.id);
-        let row = store.agent_node(DEFAULT, &candidate.node);
+            member.status == MemberStatus::Alive && member.node_id() == Some(&*candidate.node_id);
+        let row = store.agent_node(DEFAULT, &candidate.name);
         (is_ready && is_alive).then_some(HealthyServer {
-            id: candidate.id.clone(),
+            id: candidate.node_id.clone(),
             address: candidate.address.parse::<SocketAddr>().ok()?.ip(),
             wan_address: row.and_then(|row| row.node.tagged_addresses.get("wan").cloned()),
             version: member.tag(tag::BUILD)?.split(':').next()?.to_owned(),
         })
     };
-    let servers = status.cluster.servers.iter().filter_map(healthy).collect();
-    Observation { store_age: status.last_contact, is_quarantined: server.is_quarantined(), servers }
+    servers.iter().filter_map(healthy).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use parking_lot::Mutex;
     use tokio::time::Instant;
 
     use super::*;
@@ -209,7 +245,7 @@ mod tests {
         let availability = Availability::with_observer(Some(Box::new(move || Observation {
             store_age: observed.lock().map(|at| Instant::now().duration_since(at)),
             is_quarantined: false,
-            servers: Vec::new(),
+            servers: None,
         })));
         assert!(availability.check_stale().unwrap_err().message().contains("not caught up"));
 
@@ -237,7 +273,7 @@ mod tests {
         let availability = Availability::with_observer(Some(Box::new(|| Observation {
             store_age: Some(Duration::ZERO),
             is_quarantined: true,
-            servers: Vec::new(),
+            servers: None,
         })));
         assert!(availability.check_stale().unwrap_err().message().contains("differs"));
         assert!(availability.ended().now_or_never().is_some());

@@ -15,7 +15,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Periodically reaps tombstones until this server loses leadership.
 pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
     let mut schedule = Schedule::new(&replica.store());
-    while term.sleep(CHECK_INTERVAL).await {
+    while term.next_tick(CHECK_INTERVAL).await {
         let mut due = schedule.tick(&replica.store());
         while let Some(index) = due {
             if let Err(error) = replica.command(Command::ReapTombstones { index }).await {

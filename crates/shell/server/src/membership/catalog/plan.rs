@@ -25,6 +25,7 @@ use model::{
 };
 use state::{AgentNode, Command, Store, query::NodeChecks};
 
+use super::selection::Selection;
 use crate::membership::{
     autopilot::RosterEntry,
     self_registration::{is_gossip_check, serf_health_check},
@@ -35,6 +36,8 @@ use crate::membership::{
 pub(super) struct View<'a> {
     pub(super) store: &'a Store,
     pub(super) members: &'a Members,
+    /// The names to compare; `None` for all.
+    pub(super) selection: Option<&'a Selection>,
     /// The servers in the Raft configuration, including the leader.
     pub(super) servers: &'a [RosterEntry],
     /// The leader's node, which [`super::SelfRegistration`] maintains.
@@ -57,6 +60,16 @@ pub(super) struct Plan {
     pub(super) conflicts: Vec<(Str, String)>,
 }
 
+impl Plan {
+    /// Yields the names that the next comparison must visit again. A change can fail or enable
+    /// another, a conflict depends on other rows, and an absence on the time.
+    pub(super) fn unsettled(&self) -> impl Iterator<Item = &str> {
+        let changed = self.changes.iter().map(|change| change.node.as_str());
+        let absent = self.absent.iter().map(|row| row.node.node.as_str());
+        changed.chain(absent).chain(self.conflicts.iter().map(|(name, _)| &**name))
+    }
+}
+
 /// The commands for one node, which must be committed in order.
 #[derive(Debug, PartialEq)]
 pub(super) struct Change {
@@ -70,12 +83,19 @@ const JOINED: &str = "member joined, marking health alive";
 
 pub(super) fn plan(view: View<'_>) -> Plan {
     let mut plan = Plan::default();
-    let by_name: BTreeMap<NodeName, &Member> = view
-        .members
-        .values()
-        .map(|member| (NodeName::of(&member.name).folded(), &**member))
-        .collect();
-    for member in view.members.values() {
+    let (members, rows): (Vec<&Member>, Vec<AgentNode>) = match view.selection {
+        Some(selection) => (
+            selection.values().flatten().map(|member| &**member).collect(),
+            AgentNode::named(view.store, selection.keys()),
+        ),
+        None => (
+            view.members.values().map(|member| &**member).collect(),
+            view.store.agent_nodes().collect(),
+        ),
+    };
+    let by_name: BTreeMap<NodeName, &Member> =
+        members.iter().map(|member| (NodeName::of(&member.name).folded(), *member)).collect();
+    for &member in &members {
         if member.status != MemberStatus::Alive || view.leader.node == member.name {
             continue;
         }
@@ -95,7 +115,7 @@ pub(super) fn plan(view: View<'_>) -> Plan {
         }
     }
     let replaced: BTreeSet<NodeName> = plan.changes.iter().map(|it| it.node.folded()).collect();
-    for row in view.store.agent_nodes() {
+    for row in rows {
         let name = row.node.node.folded();
         if row.node.node.matches_ascii(&view.leader.node) {
             plan.changes.extend(stale_mark(&row, false));
@@ -105,7 +125,7 @@ pub(super) fn plan(view: View<'_>) -> Plan {
         }
     }
     // A node that anti-entropy registered again after its agent left has no `serfHealth` check.
-    for member in view.members.values().filter(|member| member.status == MemberStatus::Left) {
+    for member in members.iter().filter(|member| member.status == MemberStatus::Left) {
         if let Some(row) = view.store.agent_node(member.partition(), &member.name)
             && row.serf_health.is_none()
             && member.node_id() == Some(&row.node.id)

@@ -5,13 +5,17 @@ use serde_json::json;
 use state::{Envelope, FORMAT, RequestId};
 
 use super::*;
-use crate::membership::server_probe::tests::{empty_server, node_id};
+use crate::membership::{
+    catalog::selection::Selector,
+    server_probe::tests::{empty_server, node_id},
+};
 use MemberStatus::{Alive, Failed, Left};
 
 /// A leader `s1` with its store and its view of gossip.
 #[derive(Default)]
 struct Leader {
     store: Store,
+    selector: Selector,
     members: BTreeMap<Str, Arc<Member>>,
     servers: Vec<RosterEntry>,
     known: BTreeSet<NodeName>,
@@ -56,15 +60,20 @@ impl Leader {
     /// Applies plans until one is empty, and returns that one.
     fn settle(&mut self) -> Plan {
         for _ in 0..3 {
+            let members = Arc::new(self.members.clone());
+            self.unknown_left.iter().for_each(|name| self.selector.revisit(name));
+            let selection = self.selector.select(&self.store, &members, &self.servers);
             let plan = plan(View {
                 store: &self.store,
-                members: &Arc::new(self.members.clone()),
+                members: &members,
+                selection: selection.as_ref(),
                 servers: &self.servers,
                 leader: &empty_server(1).registration.node,
                 known: &self.known,
                 unknown_left: &self.unknown_left,
                 changed_servers: &BTreeSet::new(),
             });
+            plan.unsettled().for_each(|name| self.selector.revisit(name));
             self.known = self.members.keys().map(|name| NodeName::of(name).folded()).collect();
             if plan.changes.is_empty() {
                 return plan;
@@ -105,6 +114,39 @@ fn node_follows_its_member_and_stays_away_after_leaving() {
     assert_eq!(leader.row("c"), "none", "a late write of the agent is undone");
     leader.gossip("c", 7, Failed, &[]);
     assert_eq!(leader.row("c"), "none", "gossip cannot revive a dead member's node");
+}
+
+#[test]
+fn corrects_a_check_that_was_written_without_its_node() {
+    let mut leader = Leader::default();
+    for status in [Alive, Failed] {
+        leader.gossip("c", 7, status, &[]);
+        leader.settle();
+    }
+    let row = leader.store.agent_node(DEFAULT, "c").unwrap();
+    for command in check_update(&row, "", serf_health_check(&row.node.node, true)).commands {
+        leader.apply(command);
+    }
+    assert_eq!(leader.row("c"), "10.0.0.7 critical");
+}
+
+#[test]
+fn selects_only_changed_nodes_and_members() {
+    let mut leader = Leader::default();
+    for id in 10..40 {
+        leader.gossip(&format!("C{id}"), id, Alive, &[]);
+    }
+    leader.settle();
+    leader.register(json!({"Node": "External", "Address": "10.1.1.1"}), json!([]));
+    leader.gossip("C11", 11, Failed, &[]);
+    leader.members.remove("C12");
+    let members = Arc::new(leader.members.clone());
+    let selection = leader.selector.select(&leader.store, &members, &[]).unwrap();
+    let counts: Vec<_> = selection.iter().map(|(name, all)| (name.as_str(), all.len())).collect();
+    assert_eq!(counts, [("c11", 1), ("c12", 0), ("external", 0)]);
+    assert!(leader.selector.select(&leader.store, &members, &[]).unwrap().is_empty());
+    leader.add_to_raft(2);
+    assert!(leader.selector.select(&leader.store, &members, &leader.servers).is_none());
 }
 
 #[test]
