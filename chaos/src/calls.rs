@@ -158,7 +158,7 @@ fn call_each(testbed: &Testbed, tally: &Tally, routes: &[Route], stop: &Stop) {
 /// It must be the last step, because `consul doctor` reports a denial after a success as a fault.
 pub(crate) fn check_denied_routes_can_work(testbed: &Testbed) -> Result<String, String> {
     for &cluster in testbed.clusters() {
-        mesh::write_intentions(testbed, cluster, |_, _| true)?;
+        mesh::write_intentions(testbed, cluster, mesh::OtherCallers::Allowed)?;
     }
     let mut routes = Route::all(testbed.has_site());
     routes.retain(|route| !route.is_allowed());

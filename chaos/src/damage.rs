@@ -1,15 +1,19 @@
-//! Damages the Raft files of a stopped server.
+//! Damages the Raft files of a server.
 //!
 //! The watermark is spared. Without it, a server cannot tell a truncated log from an interrupted
 //! write, and no recovery is safe.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use product_tests::random::Random;
 
 /// A file in the home directory of a host whose Raft files this round has damaged.
 pub(crate) const MARKER: &str = "damage-injected";
+/// The paths in `raft/` that a server leaves after it has found damage.
+pub(crate) const RECORDS: [&str; 3] = ["damaged", "damaged-snapshot", "damaged.txt"];
 const ACTIVE_SEGMENT: &str = "raft.db";
 const SNAPSHOT_PREFIX: &str = "snapshot-";
 
@@ -30,6 +34,49 @@ pub(crate) fn apply(raft_dir: &Path, seed: u64) -> io::Result<String> {
     Ok(changes.join(", "))
 }
 
+/// One inverted bit in a file of a running server.
+#[derive(Debug)]
+pub(crate) struct LiveDamage {
+    /// Stays open, so that no other file gets its inode number.
+    file: File,
+    pub(crate) description: String,
+}
+
+impl LiveDamage {
+    /// Changes the active segment or the newest snapshot in place, which keeps concurrent appends.
+    pub(crate) fn apply(raft_dir: &Path, seed: u64) -> io::Result<Self> {
+        let mut random = Random::seeded(seed);
+        let snapshot = newest_snapshot(raft_dir)?.filter(|_| random.below(2) == 0);
+        let path = snapshot.unwrap_or_else(|| raft_dir.join(ACTIVE_SEGMENT));
+        let mut file = File::options().read(true).write(true).open(&path)?;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        let (offset, used) = choose_offset(&bytes, &mut random);
+        let byte = bytes.get(offset).ok_or(io::ErrorKind::UnexpectedEof)?;
+        file.write_all_at(&[byte ^ 1], offset as u64)?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        Ok(Self { file, description: format!("inverted a bit at {offset} of {used} in {name}") })
+    }
+
+    /// Looks for the file under any name, because a full segment is renamed.
+    pub(crate) fn remains_in(&self, raft_dir: &Path) -> io::Result<bool> {
+        let inode = self.file.metadata()?.ino();
+        for entry in std::fs::read_dir(raft_dir)? {
+            if entry?.metadata()?.ino() == inode {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Returns an offset within the data, and the data's length.
+fn choose_offset(bytes: &[u8], random: &mut Random) -> (usize, usize) {
+    // A segment is preallocated with zeros, in which damage would lose nothing.
+    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    (random.below(used as u64 * 3 / 4) as usize, used)
+}
+
 fn newest_snapshot(raft_dir: &Path) -> io::Result<Option<PathBuf>> {
     let index = |path: &Path| -> Option<u64> {
         path.file_name()?.to_str()?.strip_prefix(SNAPSHOT_PREFIX)?.parse().ok()
@@ -40,9 +87,7 @@ fn newest_snapshot(raft_dir: &Path) -> io::Result<Option<PathBuf>> {
 
 fn damage(file: &Path, random: &mut Random) -> io::Result<String> {
     let mut bytes = std::fs::read(file)?;
-    // A segment is preallocated with zeros, in which damage would lose nothing.
-    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    let offset = random.below(used as u64 * 3 / 4) as usize;
+    let (offset, used) = choose_offset(&bytes, random);
     let description = match random.below(5) {
         0 => return std::fs::remove_file(file).map(|()| "deleted".to_owned()),
         1 => {
@@ -70,6 +115,20 @@ mod tests {
     use product_tests::scratch::Scratch;
 
     use super::*;
+
+    #[test]
+    fn live_damage_changes_one_byte_and_remains_until_the_file_is_replaced() {
+        let scratch = Scratch::new("live-damage").unwrap();
+        scratch.write(ACTIVE_SEGMENT, &"x".repeat(100)).unwrap();
+        let damaged = LiveDamage::apply(scratch.dir(), 1).unwrap();
+        let sealed = scratch.path("sealed");
+        std::fs::rename(scratch.path(ACTIVE_SEGMENT), &sealed).unwrap();
+        assert_eq!(std::fs::read_to_string(&sealed).unwrap().replace('x', ""), "y");
+        assert!(damaged.remains_in(scratch.dir()).unwrap());
+        std::fs::remove_file(&sealed).unwrap();
+        std::fs::write(&sealed, "x").unwrap();
+        assert!(!damaged.remains_in(scratch.dir()).unwrap());
+    }
 
     #[test]
     fn every_seed_destroys_data_and_spares_the_watermark() {

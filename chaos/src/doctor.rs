@@ -1,14 +1,33 @@
 //! The requirement that `consul doctor` has no finding after a recovery.
 //!
 //! Its exit code would also accept warnings, such as a member that has not come back. The findings
-//! that outlast their cause end by themselves within the deadline of [`Testbed::wait`].
+//! that outlast their cause end by themselves within [`TIMEOUT`].
+
+use std::time::Duration;
 
 use product_tests::hosts::Output;
 use serde_json::Value;
 
 use crate::damage;
-use crate::node::Cluster;
+use crate::node::{Cluster, Node};
 use crate::testbed::{Testbed, rows, text};
+
+const COMMAND: &str = "consul doctor -format=json";
+
+/// Calls that have failed in three rounds stay a warning for up to 5 minutes after the last
+/// failure. The rest is for the proxies' reports.
+const TIMEOUT: Duration = Duration::from_secs(360);
+
+/// Waits for a finding about `node`, which also confirms that a fault has had its effect.
+pub(crate) fn require_finding(testbed: &Testbed, node: Node, code: &str) -> Result<(), String> {
+    let name = node.to_string();
+    testbed.wait(&format!("`consul doctor` to report {code} for {node}"), || {
+        let output = testbed.host(node.cluster.first_server()).run(COMMAND);
+        let report: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+        let is_expected = |it: &Value| it["Code"] == code && text(&it["Summary"]).contains(&name);
+        rows(&report["Findings"]).iter().any(is_expected).then_some(()).ok_or_else(|| output.text())
+    })
+}
 
 pub(crate) fn require_ok(testbed: &Testbed, cluster: Cluster) -> Result<(), String> {
     // Follow the remedy of `server.files-damaged` only where the damage was injected. A path that
@@ -16,14 +35,14 @@ pub(crate) fn require_ok(testbed: &Testbed, cluster: Cluster) -> Result<(), Stri
     for host in cluster.servers().into_iter().map(|node| testbed.host(node)) {
         if std::fs::remove_file(host.home.join(damage::MARKER)).is_ok() {
             let raft = host.data_dir().join("raft");
-            drop(std::fs::remove_dir_all(raft.join("damaged")));
-            drop(std::fs::remove_file(raft.join("damaged-snapshot")));
-            drop(std::fs::remove_file(raft.join("damaged.txt")));
+            for path in damage::RECORDS.map(|name| raft.join(name)) {
+                drop(std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)));
+            }
         }
     }
     let host = testbed.host(cluster.first_server());
     let goal = format!("`consul doctor` in {cluster} to have no finding");
-    testbed.wait(&goal, || evaluate(&host.run("consul doctor -format=json")))
+    testbed.wait_within(TIMEOUT, &goal, || evaluate(&host.run(COMMAND)))
 }
 
 fn evaluate(output: &Output) -> Result<(), String> {

@@ -9,7 +9,7 @@ use crate::firewall::{self, Firewall};
 use crate::node::{Cluster, Node};
 use crate::schedule::{Fault, Plan};
 use crate::testbed::{Program, Release, Testbed, keys, text};
-use crate::{damage, mesh, progress, setup};
+use crate::{mesh, progress, setup};
 
 const CA_CONFIGURATION: &str = "/v1/connect/ca/configuration";
 const KEYRING: &str = "/v1/operator/keyring";
@@ -42,14 +42,7 @@ fn inject(testbed: &Testbed, fault: Fault) -> Result<(), String> {
             set_clock(testbed, node, seconds)?;
             confirm_clock(testbed, node, seconds)
         }
-        Fault::Damage(node, seed) => {
-            testbed.stop(node, Program::Agent, "KILL")?;
-            testbed.host(node).write(damage::MARKER, "");
-            let changes = damage::apply(&testbed.host(node).data_dir().join("raft"), seed);
-            let changes = changes.map_err(|e| format!("cannot damage the files of {node}: {e}"))?;
-            progress::print(&format!("  {node}: {changes}"));
-            Ok(())
-        }
+        Fault::Storage(node, fault) => fault.inject(testbed, node),
         Fault::Isolate(_)
         | Fault::CutLink(..)
         | Fault::DropOutbound(_)
@@ -60,7 +53,8 @@ fn inject(testbed: &Testbed, fault: Fault) -> Result<(), String> {
 
 fn repair(testbed: &Testbed, fault: Fault) -> Result<(), String> {
     match fault {
-        Fault::Kill(node) | Fault::Damage(node, _) => {
+        Fault::Storage(node, fault) => fault.repair(testbed, node),
+        Fault::Kill(node) => {
             testbed.start(node, Program::Agent, Release::Current);
             Ok(())
         }

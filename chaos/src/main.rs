@@ -39,6 +39,7 @@ mod schedule;
 mod service;
 mod settings;
 mod setup;
+mod storage;
 mod testbed;
 mod upgrade;
 mod usage;

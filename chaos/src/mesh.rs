@@ -48,22 +48,34 @@ pub(crate) fn configure(testbed: &Testbed, cluster: Cluster) -> Result<(), Strin
             json!({"Kind": "service-defaults", "Name": name, "Protocol": service.protocol()});
         write_entry(testbed, cluster, &entry)?;
     }
-    write_intentions(testbed, cluster, Service::may_call)?;
+    write_intentions(testbed, cluster, OtherCallers::DeniedByDefault)?;
     testbed.wait(&format!("the exports of {cluster}"), || export(testbed, cluster, None))
 }
 
-/// Allows the peers' services for which `allows(source, destination)` holds.
+/// The treatment of the callers for which [`Service::may_call`] is false.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum OtherCallers {
+    DeniedByDefault,
+    DeniedByName,
+    Allowed,
+}
+
 pub(crate) fn write_intentions(
     testbed: &Testbed,
     cluster: Cluster,
-    allows: fn(Service, Service) -> bool,
+    others: OtherCallers,
 ) -> Result<(), String> {
     for &destination in Service::of(cluster) {
         let mut sources = Vec::new();
         for peer in cluster.peers(testbed.has_site()) {
-            for source in Service::of(peer).iter().filter(|it| allows(**it, destination)) {
+            for source in Service::of(peer) {
+                let action = match (source.may_call(destination), others) {
+                    (true, _) | (false, OtherCallers::Allowed) => "allow",
+                    (false, OtherCallers::DeniedByName) => "deny",
+                    (false, OtherCallers::DeniedByDefault) => continue,
+                };
                 let name = source.to_string();
-                sources.push(json!({"Name": name, "Peer": peer.to_string(), "Action": "allow"}));
+                sources.push(json!({"Name": name, "Peer": peer.to_string(), "Action": action}));
             }
         }
         let name = destination.to_string();

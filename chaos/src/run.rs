@@ -14,6 +14,7 @@ use crate::calls::{self, Arrivals};
 use crate::firewall::Firewall;
 use crate::kv::KvLoad;
 use crate::load::{self, Tally};
+use crate::mesh::{self, OtherCallers};
 use crate::node::{Cluster, Node};
 use crate::schedule::{Plan, Schedule};
 use crate::service::Route;
@@ -273,6 +274,15 @@ impl Run<'_> {
                 .wait("the deletion of the churn's names", || churn::clean_up(testbed, cluster))?;
             testbed.wait("only permanent peerings", || peerings::clean_up(testbed, cluster))?;
         }
+        // `doctor` accepts only a denial that names the caller. The faults run without those, so
+        // that they test the default policy.
+        let deny = |others| {
+            testbed
+                .clusters()
+                .iter()
+                .try_for_each(|it| mesh::write_intentions(testbed, *it, others))
+        };
+        deny(OtherCallers::DeniedByName)?;
         let start = Instant::now();
         let outcomes = testbed.clusters().iter().map(|it| doctor::require_ok(testbed, *it));
         let failures: Vec<String> = outcomes.filter_map(Result::err).collect();
@@ -282,6 +292,7 @@ impl Run<'_> {
             progress::print(&format!("FAILED: {}", failures.join("\n")));
         }
         self.doctor_failures.extend(failures);
+        deny(OtherCallers::DeniedByDefault)?;
         Ok(instances)
     }
 }

@@ -27,10 +27,15 @@ pub(crate) enum Kind {
     ServerHost,
     Clock,
     RaftFiles,
+    LiveDamage,
+    SmallFiles,
+    FullDisk,
+    LostRaft,
+    OldImage,
 }
 
 impl Kind {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 16] = [
         Self::Crash,
         Self::Pause,
         Self::Partition,
@@ -42,6 +47,11 @@ impl Kind {
         Self::ServerHost,
         Self::Clock,
         Self::RaftFiles,
+        Self::LiveDamage,
+        Self::SmallFiles,
+        Self::FullDisk,
+        Self::LostRaft,
+        Self::OldImage,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -57,6 +67,11 @@ impl Kind {
             Self::ServerHost => "server-host",
             Self::Clock => "clock",
             Self::RaftFiles => "raft-files",
+            Self::LiveDamage => "live-damage",
+            Self::SmallFiles => "small-files",
+            Self::FullDisk => "full-disk",
+            Self::LostRaft => "lost-raft",
+            Self::OldImage => "old-image",
         }
     }
 
@@ -79,7 +94,13 @@ impl Kind {
         match self {
             Self::Crash => !node.is_long_lived(),
             Self::ClientHost => !node.is_long_lived() && !node.is_server,
-            Self::ServerHost | Self::RaftFiles => !node.is_long_lived() && node.is_server,
+            Self::FullDisk => node.is_server,
+            Self::ServerHost
+            | Self::RaftFiles
+            | Self::LiveDamage
+            | Self::SmallFiles
+            | Self::LostRaft
+            | Self::OldImage => !node.is_long_lived() && node.is_server,
             _ => true,
         }
     }
@@ -109,8 +130,33 @@ pub(crate) enum Fault {
     Replace(Node),
     /// A jump by this many seconds, and later back.
     JumpClock(Node, i64),
+    Storage(Node, StorageFault),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StorageFault {
     /// A crash that damages the Raft files, in the way that this seed selects.
-    Damage(Node, u64),
+    RaftFiles(u64),
+    /// Damage to a Raft file of a running server, at the place that this seed selects.
+    LiveDamage(u64),
+    SmallFiles,
+    FullDisk,
+    LostRaft,
+    OldImage,
+}
+
+impl StorageFault {
+    /// Returns a description, which the server's name completes.
+    pub(crate) const fn action(self) -> &'static str {
+        match self {
+            Self::RaftFiles(_) => "damage the Raft files of",
+            Self::LiveDamage(_) => "damage a Raft file of the running",
+            Self::SmallFiles => "damage the cluster secret and the keyring of",
+            Self::FullDisk => "fill the disk of",
+            Self::LostRaft => "delete the Raft directory of",
+            Self::OldImage => "restore an old image of",
+        }
+    }
 }
 
 impl Fault {
@@ -128,7 +174,14 @@ impl Fault {
             (Kind::GossipKey, _) => Self::RotateGossipKey(node.cluster),
             (Kind::ClientHost | Kind::ServerHost, _) => Self::Replace(node),
             (Kind::Clock, index) => Self::JumpClock(node, CLOCK_JUMPS[index]),
-            (Kind::RaftFiles, _) => Self::Damage(node, random.next_u64()),
+            (Kind::RaftFiles, _) => Self::Storage(node, StorageFault::RaftFiles(random.next_u64())),
+            (Kind::LiveDamage, _) => {
+                Self::Storage(node, StorageFault::LiveDamage(random.next_u64()))
+            }
+            (Kind::SmallFiles, _) => Self::Storage(node, StorageFault::SmallFiles),
+            (Kind::FullDisk, _) => Self::Storage(node, StorageFault::FullDisk),
+            (Kind::LostRaft, _) => Self::Storage(node, StorageFault::LostRaft),
+            (Kind::OldImage, _) => Self::Storage(node, StorageFault::OldImage),
         }
     }
 
@@ -161,7 +214,7 @@ impl fmt::Display for Fault {
             Self::JumpClock(node, seconds) => {
                 write!(f, "move the clock of {node} by {seconds:+} s")
             }
-            Self::Damage(node, _) => write!(f, "damage the Raft files of {node}"),
+            Self::Storage(node, fault) => write!(f, "{} {node}", fault.action()),
         }
     }
 }
@@ -282,8 +335,8 @@ mod tests {
     fn long_lived_hosts_are_never_killed_and_only_one_server_loses_its_data() {
         for plan in plans(3, 500) {
             for fault in &plan.faults {
-                if let Fault::Kill(node) | Fault::Replace(node) | Fault::Damage(node, _) = fault {
-                    assert!(!node.is_long_lived(), "{plan}");
+                if let Fault::Kill(node) | Fault::Replace(node) | Fault::Storage(node, _) = fault {
+                    assert!(plan.kind == Kind::FullDisk || !node.is_long_lived(), "{plan}");
                     assert!(plan.kind == Kind::Crash || plan.faults.len() == 1, "{plan}");
                 }
             }

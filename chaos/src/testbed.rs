@@ -30,9 +30,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout of a request that waits for other agents or for a peer.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Deadline of every wait. `consul doctor` lists rejected connections and repeated warnings for up
-/// to 3 minutes after the last one, and the rest covers a gossip reconnect and a full anti-entropy
-/// sync.
+/// Default deadline of a wait. It covers a gossip reconnect and a full anti-entropy sync.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -165,11 +163,13 @@ impl Testbed {
             }
             Program::Sidecar(service) => format!("connect proxy {}", sidecar(service)),
         };
-        let job = host.start(&format!(
-            "exec env {clock} '{}' {arguments} >>'{}' 2>&1",
-            self.binary(release).display(),
-            self.log_path(node, program).display()
-        ));
+        let mut output = format!(">>'{}'", self.log_path(node, program).display());
+        if node.is_server {
+            // The file size limit of a full disk would also keep a panic out of the log.
+            output = format!("> >(exec cat {output})");
+        }
+        let binary = self.binary(release).display();
+        let job = host.start(&format!("exec env {clock} '{binary}' {arguments} {output} 2>&1"));
         self.jobs().insert((node, program), job);
     }
 
@@ -229,6 +229,15 @@ impl Testbed {
     pub(crate) fn wait<T>(
         &self,
         goal: &str,
+        attempt: impl FnMut() -> Result<T, String>,
+    ) -> Result<T, String> {
+        self.wait_within(WAIT_TIMEOUT, goal, attempt)
+    }
+
+    pub(crate) fn wait_within<T>(
+        &self,
+        timeout: Duration,
+        goal: &str,
         mut attempt: impl FnMut() -> Result<T, String>,
     ) -> Result<T, String> {
         let start = Instant::now();
@@ -239,8 +248,8 @@ impl Testbed {
                 Ok(value) => return Ok(value),
                 Err(cause) => cause,
             };
-            if start.elapsed() >= WAIT_TIMEOUT {
-                return Err(format!("expected {goal} within {WAIT_TIMEOUT:?}, but: {cause}"));
+            if start.elapsed() >= timeout {
+                return Err(format!("expected {goal} within {timeout:?}, but: {cause}"));
             }
             if start.elapsed() >= next_notice {
                 next_notice = start.elapsed() + NOTICE_INTERVAL;
