@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mesh::plan::{
     Acknowledgement, Endpoints, EndpointsQuery, Identity, Leaf, Message, Plan, StreamError, Update,
 };
-use model::Secret;
+use model::{Secret, Str};
 use recordings::{Format, check, check_json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::{Annotations, Envelope, msgpack};
@@ -23,14 +23,14 @@ fn check_msgpack<T: Serialize + DeserializeOwned>(name: &str) {
 #[test]
 fn log_entries_keep_their_released_format() {
     #[derive(Deserialize)]
-    struct Sample(Envelope, Option<u64>, Option<u64>);
+    struct Sample(Envelope, Option<u64>, Option<u64>, Option<Str>);
 
     fn encode((envelope, annotations): (Envelope, Annotations)) -> Vec<u8> {
         let Envelope { now, request_id, command, .. } = envelope;
         command.encode_entry(state::FORMAT, now, request_id, annotations).unwrap()
     }
-    let record = |Sample(envelope, wall_clock, first_attempt_index)| {
-        encode((envelope, Annotations { wall_clock, first_attempt_index, accessor: None }))
+    let record = |Sample(envelope, wall_clock, first_attempt_index, accessor)| {
+        encode((envelope, Annotations { wall_clock, first_attempt_index, accessor }))
     };
     check("log-entry", Format::MessagePack, record, |bytes| {
         Envelope::decode_annotated(bytes).map(encode).map_err(|error| error.to_string())
