@@ -420,7 +420,7 @@ pub const METRICS: &[Metric] = &[
         Case::Sync,
         "pause",
         "sync of 100,000, max latency of the importer's writes, ms",
-        250.0,
+        100.0,
     ),
     informational(Case::SlowSync, "time", "sync of 100,000 at 1 Mbit/s, s"),
     informational(Case::SlowSync, "sent", "sync at 1 Mbit/s, sent, MB"),
