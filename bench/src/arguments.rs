@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::case::Case;
+use crate::instructions::{CHILD_COMMAND, CountPlan};
 
 pub const USAGE: &str = "\
 usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3] [--size=1]
+       cargo xtask bench instructions NAME=PATH [--cases=kv,secure] [--keep=DIR] [--update]
        cargo xtask profile CASE NAME=PATH [--seconds=3]";
 
 /// Reserved name that identifies a binary on the command line as Envoy rather than `consul`. Envoy
@@ -49,6 +51,10 @@ pub enum Invocation {
     Run(BenchPlan),
     /// Runs one case under a profiler.
     Profile(BenchPlan),
+    /// Counts instructions in a child process, which gets these arguments.
+    Instructions(Vec<String>),
+    /// Runs as that child process.
+    Count(CountPlan),
     /// Runs the baseline server with the given HTTP port, UDP port and log directory.
     Serve(u16, u16, PathBuf),
     /// Runs the quick start with the given binary, and prints its duration in seconds.
@@ -64,6 +70,12 @@ impl Invocation {
             Some((subcommand, rest)) if subcommand == "serve" => parse_serve(rest),
             Some((subcommand, rest)) if subcommand == "profile" => {
                 parse_profile(rest).map(Self::Profile)
+            }
+            Some((subcommand, rest)) if subcommand == "instructions" => {
+                Ok(Self::Instructions(rest.to_vec()))
+            }
+            Some((subcommand, rest)) if subcommand == CHILD_COMMAND => {
+                CountPlan::parse(rest).map(Self::Count)
             }
             Some((subcommand, [consul])) if subcommand == "quick-start" => {
                 Ok(Self::QuickStart(consul.into()))

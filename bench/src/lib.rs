@@ -7,7 +7,8 @@
 //!
 //! `baseline` is a server with no application logic, which shows the best result achievable on the
 //! machine; its column is named "limit". `results` prints medians and ratios against the goals in
-//! `metric`, and `profile` runs one case under `perf`.
+//! `metric`, and `profile` runs one case under `perf`. `instructions` counts the work of single
+//! operations in Valgrind, and compares it with stored counts.
 
 pub mod statistics;
 
@@ -34,6 +35,7 @@ mod meter;
 
 pub mod baseline;
 pub mod cases;
+pub mod instructions;
 pub mod profile;
 
 pub mod results;

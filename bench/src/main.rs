@@ -9,6 +9,7 @@ use std::process::ExitCode;
 
 use bench::arguments::{BenchPlan, Invocation};
 use bench::harness::Harness;
+use bench::instructions::{self, CountPlan};
 use bench::{baseline, cases, profile, rounds};
 use product_tests::project;
 
@@ -17,6 +18,10 @@ fn main() -> ExitCode {
     let outcome = match Invocation::parse(&args) {
         Ok(Invocation::Run(plan)) => run(&plan),
         Ok(Invocation::Profile(plan)) => run_profile(&plan),
+        Ok(Invocation::Instructions(args)) => {
+            bench_binary().and_then(|bench| instructions::run(&args, &bench, &output_dir()))
+        }
+        Ok(Invocation::Count(plan)) => count(&plan),
         Ok(Invocation::Serve(http, udp, output_dir)) => baseline::serve(http, udp, &output_dir),
         Ok(Invocation::QuickStart(consul)) => {
             println!("{}", cases::time_quick_start(&consul).as_secs_f64());
@@ -52,6 +57,16 @@ fn run_profile(plan: &BenchPlan) -> Result<(), String> {
     Ok(())
 }
 
+fn count(plan: &CountPlan) -> Result<(), String> {
+    let runtime = rounds::build_runtime()?;
+    runtime.block_on(instructions::count(plan, &bench_binary()?, &mut std::io::stdout()))
+}
+
+fn bench_binary() -> Result<std::path::PathBuf, String> {
+    std::env::current_exe()
+        .map_err(|e| format!("cannot determine the path of this executable: {e}"))
+}
+
 /// Returns the directory for benchmark data and output. It lies under `target`, so it is on a real
 /// disk and ignored by git.
 fn output_dir() -> std::path::PathBuf {
@@ -59,7 +74,5 @@ fn output_dir() -> std::path::PathBuf {
 }
 
 fn create_harness(plan: &BenchPlan) -> Result<Harness, String> {
-    let bench_binary = std::env::current_exe()
-        .map_err(|e| format!("cannot determine the path of this executable: {e}"))?;
-    Harness::new(&output_dir(), &bench_binary, plan.window, plan.size)
+    Harness::new(&output_dir(), &bench_binary()?, plan.window, plan.size)
 }

@@ -58,7 +58,7 @@ pub fn run(
 }
 
 /// Builds a single-threaded runtime, so that the remaining CPU cores are available to the server.
-pub(crate) fn build_runtime() -> Result<tokio::runtime::Runtime, String> {
+pub fn build_runtime() -> Result<tokio::runtime::Runtime, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| format!("cannot start the runtime: {e}"))
 }

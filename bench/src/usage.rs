@@ -72,6 +72,25 @@ pub fn cpu_time_by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
     Ok(threads)
 }
 
+/// Returns the number of voluntary context switches by thread ID.
+pub(crate) fn sleeps_by_thread(pid: u32) -> Result<BTreeMap<String, u64>, String> {
+    let mut threads = BTreeMap::new();
+    for_each_thread(pid, "status", |thread, text| {
+        let count = text.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+        threads.extend(count.and_then(parse_first_number).map(|it| (thread.to_owned(), it)));
+    })?;
+    Ok(threads)
+}
+
+/// Returns `true` if every thread is waiting for an event.
+pub(crate) fn is_asleep(pid: u32) -> Result<bool, String> {
+    let mut is_asleep = true;
+    for_each_thread(pid, "stat", |_, text| {
+        is_asleep &= text.rsplit_once(')').is_some_and(|(_, state)| state.starts_with(" S"));
+    })?;
+    Ok(is_asleep)
+}
+
 /// Returns the resident memory, in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64, String> {
     status_bytes(pid, "VmRSS")

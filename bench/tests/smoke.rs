@@ -1,5 +1,7 @@
 //! Runs the benchmark cases briefly on a debug build, to check that the benchmarks still work. The
 //! measured values are not meaningful. The cluster cases take too long, and are left out.
+//!
+//! Also compares the instruction counts of a release with the stored ones.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,8 +10,18 @@ use bench::arguments::{BenchPlan, NamedBinary};
 use bench::case::Case;
 use bench::harness::Harness;
 use bench::metric::METRICS;
-use bench::rounds;
+use bench::{instructions, rounds};
 use product_tests::binary::{self, Build};
+
+#[test]
+#[ignore = "release: instructions"]
+fn no_operation_needs_more_instructions_than_its_baseline() {
+    let binary = binary::required_path(binary::BINARY_ENV);
+    let args = [format!("ours={}", binary.display())];
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("bench");
+    instructions::run(&args, Path::new(env!("CARGO_BIN_EXE_bench")), &dir)
+        .unwrap_or_else(|error| panic!("{error}"));
+}
 
 #[test]
 #[ignore = "release: harness"]

@@ -84,6 +84,9 @@ Usage: cargo xtask <command>
   bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3]
                Benchmark consul binaries side by side (docs/reference/benchmarks.md). The name
                `ours`, without a path, builds and uses the optimized binary
+  bench instructions NAME=PATH [--cases=kv,secure] [--keep=DIR] [--update]
+               Count the instructions of each operation in Valgrind, and compare them with the
+               stored counts, which --update replaces (docs/internals/performance.md)
   profile CASE NAME=PATH [--seconds=3]
                Profile a server's CPU usage under one benchmark case. `ours` is built incrementally
   package [--target=amd64|arm64 | --binary=PATH]

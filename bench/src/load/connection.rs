@@ -27,6 +27,13 @@ impl Connection {
         Ok(Self { stream, bytes: Vec::new(), dechunked: Vec::new() })
     }
 
+    /// Adopts a connection, such as one that was opened in another network namespace.
+    pub(crate) fn from_std(stream: std::net::TcpStream) -> std::io::Result<Self> {
+        stream.set_nodelay(true)?;
+        stream.set_nonblocking(true)?;
+        Ok(Self { stream: TcpStream::from_std(stream)?, bytes: Vec::new(), dechunked: Vec::new() })
+    }
+
     /// Sends a request and reads the response. Fails if the response is incomplete.
     pub async fn exchange(&mut self, request: &[u8]) -> Result<HttpResponse<'_>, String> {
         self.send(request).await?;

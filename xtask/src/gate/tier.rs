@@ -47,12 +47,13 @@ pub(super) enum Part {
     Changes,
     Repetitions,
     Seeds,
+    Instructions,
     Harness,
     Install,
 }
 
 /// The parts with their names, in the order in which they run.
-const PARTS: [(Part, &str); 17] = [
+const PARTS: [(Part, &str); 18] = [
     (Part::Linters, "linters"),
     (Part::Gate, "gate"),
     (Part::Consul, "consul"),
@@ -68,6 +69,7 @@ const PARTS: [(Part, &str); 17] = [
     (Part::Changes, "changes"),
     (Part::Repetitions, "repetitions"),
     (Part::Seeds, "seeds"),
+    (Part::Instructions, "instructions"),
     (Part::Harness, "harness"),
     (Part::Install, "install"),
 ];

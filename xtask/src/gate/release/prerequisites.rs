@@ -70,7 +70,10 @@ pub(super) fn prepare(
     let mut settings = Settings { may_skip: false, ..Settings::new(options) };
     dig::prepare()?;
     openssl::require()?;
-    if !matches!(part, Part::Upgrade | Part::Links | Part::Seeds | Part::Install) {
+    if !matches!(
+        part,
+        Part::Upgrade | Part::Links | Part::Seeds | Part::Instructions | Part::Install
+    ) {
         namespace::prepare()?;
         mesh::envoy::prepare()?;
     }
@@ -105,6 +108,7 @@ pub(super) fn prepare(
             namespace::prepare()?;
             link::prepare()?;
         }
+        Part::Instructions => namespace::prepare()?,
         Part::Package => {
             ecosystem::prepare_host_root()?;
             let package = match &candidate.package {
