@@ -16,7 +16,7 @@ use model::{
 use super::txn::operation_permissions;
 use crate::{
     Command, GatewayId, Key, Store,
-    keys::{check_key, node_key, query_key, service_export_key, service_key},
+    keys::{check_key, fold_case, node_key, query_key, service_export_key, service_key},
 };
 
 impl Command {
@@ -286,16 +286,19 @@ pub(super) fn check_write_permissions(
     check: &HealthCheck,
     service: Option<&NodeService>,
 ) -> Required {
-    let key = |namespace: &str, id: &str| service_key(scope, node, namespace, id);
     let subject_permission = |check: &HealthCheck| {
         if check.service_id.is_empty() {
             return node_write_permission(scope, node);
         }
-        let target_key = key(&check.namespace, &check.service_id);
-        let stored = store.services.get(&target_key).map(|row| &**row);
-        let registered =
-            service.filter(|service| key(&service.namespace, service.effective_id()) == target_key);
-        let name = registered.or(stored).map_or(&check.service_name, |service| &service.service);
+        let registered = service.filter(|service| {
+            service.namespace == check.namespace
+                && fold_case(service.effective_id()) == fold_case(&check.service_id)
+        });
+        let instance = registered.or_else(|| {
+            let key = service_key(scope, node, &check.namespace, &check.service_id);
+            store.services.get(&key).map(|row| &**row)
+        });
+        let name = instance.map_or(&check.service_name, |service| &service.service);
         service_write_permission(scope, &check.namespace, name)
     };
     let mut required = Vec::new();
@@ -307,10 +310,10 @@ pub(super) fn check_write_permissions(
         required.push(node_write_permission(scope, node));
     }
     // Node checks are stored in the default namespace, regardless of the request.
-    for namespace in [&*check.namespace, DEFAULT] {
-        let is_target = namespace == &*check.namespace || check.service_id.is_empty();
+    let is_moved = check.service_id.is_empty() && &*check.namespace != DEFAULT;
+    for namespace in std::iter::once(&*check.namespace).chain(is_moved.then_some(DEFAULT)) {
         let stored = store.checks.get(&check_key(scope, node, namespace, check.effective_id()));
-        if let Some(stored) = stored.filter(|_| is_target) {
+        if let Some(stored) = stored {
             // Either permission suffices to replace the stored check, because `node:write` covers
             // all checks on the node.
             required.push(Required::Any(vec![
