@@ -1,6 +1,6 @@
 //! Authorizes a write for the stored spellings of its names; see [`state::spelling`].
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use model::{
     Caller,
@@ -31,7 +31,13 @@ impl AclResolver {
         }
         let store = self.replica.store();
         let denied = Cell::new(None);
+        // A registration requires the same permission for an instance and for each of its checks.
+        let may_repeat = matches!(required, Required::All(_));
+        let last_granted = RefCell::new(None::<Permission>);
         let allows = |permission: &Permission| {
+            if last_granted.borrow().as_ref() == Some(permission) {
+                return true;
+            }
             let allows_spelling = |name| {
                 let other = Permission { names: Names::One(name), ..permission.clone() };
                 let is_allowed = identity.allows(&other);
@@ -40,8 +46,12 @@ impl AclResolver {
                 }
                 is_allowed
             };
-            identity.allows(permission)
-                && other_spellings(&store, permission, extent).into_iter().all(allows_spelling)
+            let is_granted = identity.allows(permission)
+                && other_spellings(&store, permission, extent).into_iter().all(allows_spelling);
+            if is_granted && may_repeat {
+                *last_granted.borrow_mut() = Some(permission.clone());
+            }
+            is_granted
         };
         if required.is_met(caller, &allows) {
             return Ok(());
