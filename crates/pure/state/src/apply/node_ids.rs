@@ -60,6 +60,9 @@ pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc
 /// Returns the nodes that have the ID of `node` under another name, and that `node` therefore
 /// replaces. Returns no nodes if `node` is already stored with this name and ID.
 pub(crate) fn nodes_replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
+    if node.id.is_empty() {
+        return Vec::new();
+    }
     let stored = store.nodes.get(&node_key(scope, &node.node));
     if stored.is_some_and(|stored| fold_case(&stored.id) == fold_case(&node.id)) {
         return Vec::new();
