@@ -31,7 +31,10 @@ impl ContentHash {
 
 /// Returns the hex SHA-256 of a secret, for use as a lookup key that does not reveal it.
 pub fn fingerprint(secret: &str) -> Str {
-    hex::encode(Sha256::digest(secret)).into()
+    // Every request with a token calls this, and `hex::encode` appends one character at a time.
+    let mut digits = [0_u8; 64];
+    hex::encode_to_slice(Sha256::digest(secret), &mut digits).expect("a digest has 32 bytes");
+    std::str::from_utf8(&digits).expect("hex digits are ASCII").into()
 }
 
 /// Computes HMAC-SHA256 (RFC 2104).
