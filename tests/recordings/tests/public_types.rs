@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use mesh::plan::{
-    Acknowledgement, Endpoints, EndpointsQuery, Identity, Leaf, Message, Plan, StreamError, Update,
+    Acknowledgement, Endpoints, EndpointsQuery, Identity, Leaf, Message, Plan, RemovedHosts,
+    StreamError, Update,
 };
 use model::{Secret, Str};
 use recordings::{Format, check, check_json};
@@ -41,6 +42,7 @@ fn log_entries_keep_their_released_format() {
 #[derive(Deserialize)]
 enum ProxySample {
     Update(Option<Arc<Plan>>, Vec<(EndpointsQuery, Arc<Endpoints>)>, Vec<Identity>),
+    Removals(Arc<RemovedHosts>),
     Heartbeat,
     Error(StreamError),
 }
@@ -59,6 +61,9 @@ impl From<ProxySample> for Message {
                     leaves: leaves.collect(),
                     removed_hosts: None,
                 })
+            }
+            ProxySample::Removals(hosts) => {
+                Self::Update(Update { removed_hosts: Some(hosts), ..Update::default() })
             }
             ProxySample::Heartbeat => Self::Heartbeat,
             ProxySample::Error(error) => Self::Error(error),
