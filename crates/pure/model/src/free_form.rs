@@ -11,9 +11,9 @@ use crate::{HealthCheck, Node, NodeService, Str};
 /// fails. Sorting or merging can move any key to the start, so it is rejected in every position.
 pub const RESERVED_KEY: &str = "$serde_json::private::RawValue";
 
-/// Maximum nesting of lists and objects. It leaves room for the enclosing record within the lowest
-/// limit of a decoder, which is 64 levels for Consul's formats.
-pub const MAX_DEPTH: usize = 48;
+/// Maximum nesting of lists and objects. It leaves room for the enclosing record or response within
+/// the 127 levels that `serde_json` reads.
+pub const MAX_DEPTH: usize = 118;
 
 /// The reason why a value might not be read back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

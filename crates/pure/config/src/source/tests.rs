@@ -32,7 +32,7 @@ fn rejects_values_that_might_not_be_read_back() {
         parse_error(&["service { proxy { config { ", config, " } } }"].concat(), Format::Hcl)
     };
     assert!(error(r#"a { "$serde_json::private::RawValue" = 1 }"#).contains("is reserved"));
-    assert!(error(&["a {".repeat(30), "}".repeat(30)].concat()).contains("deeper than 48"));
+    assert!(error(&["a {".repeat(60), "}".repeat(60)].concat()).contains("deeper than 118"));
 }
 
 #[test]

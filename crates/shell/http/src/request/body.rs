@@ -269,7 +269,7 @@ mod tests {
         ] {
             assert_eq!(error(body), Unstorable::ReservedKey.to_string());
         }
-        let deep = ["[".repeat(49), "]".repeat(49)].concat();
+        let deep = ["[".repeat(119), "]".repeat(119)].concat();
         assert_eq!(error(&deep), Unstorable::TooDeep.to_string());
         assert!(parse(br#"{"a": "$serde_json::private::RawValue"}"#).is_ok());
     }
