@@ -153,9 +153,11 @@ fn shrinking_keeps_failing_and_recent_flows_and_reports_the_loss() {
 #[test]
 fn window_is_truncated_for_as_long_as_a_dropped_failure_would_be_reported() {
     let [mut whole, mut shrunk] = [Window::default(), Window::default()];
-    for second in [0, 10] {
-        whole.record([calls("db", 3, Some(Reason::Tls))], at(second));
-        shrunk.record([calls("db", 3, Some(Reason::Tls))], at(second));
+    for window in [&mut whole, &mut shrunk] {
+        // Only a flow with both ends has a history of failures.
+        let mut batch = calls("db", 3, Some(Reason::Tls));
+        batch.key.source = Some(FlowEnd::new(&PeerName::local(), "default", "default", "web"));
+        window.record([batch], at(10));
     }
     shrunk.shrink_to(0, at(11));
     for (second, is_reported) in [(120, true), (909, true), (910, false)] {
