@@ -78,25 +78,13 @@ pub(crate) mod null_when_empty_list {
 pub(crate) mod base64_bytes {
     use base64::{Engine, engine::general_purpose::STANDARD};
     use serde::de::Error;
-    use serde_json::value::RawValue;
 
     use super::*;
-
-    /// Encodes `bytes` as a JSON string. Validating a raw value is cheaper than the serializer's
-    /// search for characters to escape, which examines one byte at a time.
-    fn to_json(bytes: &[u8]) -> serde_json::Result<Box<RawValue>> {
-        let text = STANDARD.encode(bytes);
-        let mut json = String::with_capacity(text.len() + 2);
-        json.extend(["\"", text.as_str(), "\""]);
-        RawValue::from_string(json)
-    }
 
     pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
         match (serializer.is_human_readable(), bytes.is_empty()) {
             (true, true) => serializer.serialize_none(),
-            (true, false) => to_json(bytes)
-                .map_err(<S::Error as serde::ser::Error>::custom)?
-                .serialize(serializer),
+            (true, false) => serializer.serialize_str(&STANDARD.encode(bytes)),
             (false, _) => serializer.serialize_bytes(bytes),
         }
     }
