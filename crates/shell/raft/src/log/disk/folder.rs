@@ -256,11 +256,14 @@ impl RandomAccessFile for LogFile {
     /// Writes the zeros. `fallocate` only reserves blocks, so the first sync of each block would
     /// also have to write file system metadata.
     fn preallocate(&self, Range { start, end }: Range<u64>) {
+        // Linux can cache a larger write as one folio, all of which each later append marks dirty.
+        const PAGE: &[u8] = &[0; 4096];
         // Ignore errors, because preallocation is only an optimization. If the disk is full, the
         // next write reports it.
         let Ok(length) = self.len() else { return };
-        let start = start.max(length);
-        let _ = self.0.write_all_at(&vec![0; end.saturating_sub(start) as usize], start);
+        let _ = (start.max(length)..end).step_by(PAGE.len()).try_for_each(|offset| {
+            self.0.write_all_at(&PAGE[..PAGE.len().min((end - offset) as usize)], offset)
+        });
     }
 
     fn drop_page_cache(&self) {
