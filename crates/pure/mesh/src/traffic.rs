@@ -14,7 +14,7 @@ mod slowdown;
 mod stall;
 mod window;
 
-pub use batch::{Batch, Report, response_failure};
+pub use batch::{Batch, Report, is_wait, response_failure};
 pub use dialogue::Dialogue;
 pub use flow::{PROBE_USER_AGENT, caller};
 pub use histogram::Histogram;

@@ -14,6 +14,7 @@ mod intent;
 
 use std::time::Duration;
 
+pub(crate) use mesh::traffic::is_wait;
 use model::{
     NodeName, Timestamp,
     mesh::traffic::{
@@ -22,7 +23,6 @@ use model::{
     },
 };
 
-pub(crate) use self::cause::is_wait;
 pub use self::{
     cause::{Cause, Hop},
     history::{Failures, assess, assess_with},

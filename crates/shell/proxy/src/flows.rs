@@ -19,7 +19,9 @@ use mesh::{
 };
 use model::{
     Str,
-    mesh::traffic::{Coverage, Flow, FlowKey, LastError, Reason, Traffic, WINDOW},
+    mesh::traffic::{
+        Coverage, FAILURE_RETENTION, Flow, FlowKey, LastError, Reason, Traffic, WINDOW,
+    },
 };
 use nix::errno::Errno;
 use parking_lot::Mutex;
@@ -90,6 +92,8 @@ struct Unreported {
     /// A second for each report so far. It is the clock of the HTTP calls.
     now: Duration,
     active_at: Duration,
+    /// The time until which the agent remembers the last reported failure.
+    remembered_until: Duration,
     requests: Requests,
     bodies: Bodies,
     connections: Connections,
@@ -235,6 +239,7 @@ impl FlowStats {
             batch: empty_batch(spec.key.clone(), spec.is_http),
             now: Duration::ZERO,
             active_at: Duration::ZERO,
+            remembered_until: Duration::ZERO,
             requests: Requests::default(),
             bodies: Bodies::default(),
             connections: Connections::default(),
@@ -283,6 +288,9 @@ impl FlowStats {
         unreported.add_open_calls(next_request, self.after_open_ended.load(Relaxed));
         unreported.add_outages();
         let batch = &mut unreported.batch;
+        if batch.has_failures() {
+            unreported.remembered_until = unreported.now + FAILURE_RETENTION;
+        }
         let bytes @ [received_bytes, sent_bytes] =
             self.usage.as_deref().map_or([0; 2], Usage::take);
         if !batch.has_outcomes() && bytes == [0; 2] {
@@ -401,6 +409,15 @@ impl FlowStats {
         let Unreported { batch, connections, .. } = &mut *self.unreported.lock();
         connections.baselines.iter_mut().for_each(|baseline| baseline.abandon(now));
         batch.add(1, None, Some(error));
+    }
+
+    /// Records a connection whose data has no response. It is reported only if it may resolve a
+    /// failure, so that a healthy one-way flow causes no reports.
+    pub(crate) fn record_one_way(&self, age: Duration) {
+        let Unreported { batch, now, remembered_until, .. } = &mut *self.unreported.lock();
+        if *now < *remembered_until && !self.responds.load(Relaxed) {
+            batch.add_one_way(age);
+        }
     }
 
     /// Records a later response. Each connection is counted at most once a second.

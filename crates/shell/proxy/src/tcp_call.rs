@@ -189,6 +189,9 @@ impl Call {
             } else {
                 self.dialogue.is_stalled(&later, now)
             });
+            if self.received == 0 {
+                self.flow.record_one_way(self.age());
+            }
             let waited = now.saturating_sub(since);
             let delay = if waited < STALL_TIME {
                 STALL_TIME - waited
@@ -319,6 +322,7 @@ impl TcpCall {
         } else if caller.has_closed && next_hop.has_closed && !call.flow.responds.load(Relaxed) {
             // Do not count the connection. Both ends have closed, but the protocol may have no
             // responses, so that proves neither success nor failure.
+            call.flow.record_one_way(call.age());
             self.0 = None;
         } else if let Some(timer) = &mut call.close_timer {
             if next_hop.has_closed || timer.as_mut().poll(cx).is_ready() {
@@ -410,6 +414,30 @@ mod tests {
             observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, true);
             let reason = flows.take().batches.pop().and_then(|it| it.counts.main_reason());
             assert_eq!(reason, (!passes_tls_through).then_some(Reason::Unanswered));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_way_connection_is_reported_only_after_a_failure() {
+        let flows = Flows::default();
+        let key = FlowKey { direction: Direction::Outbound, source: None, destination: None };
+        let spec = FlowSpec { key, is_http: false, reaches_application: false };
+        let endpoint = ApplicationAddress::Tcp(HostPort { address: "log".into(), port: 1 });
+        let take = || flows.take().batches.pop().map(|it| (it.counts.calls, it.one_way_age));
+        let age = STALL_TIME * 2;
+        for expected in [None, Some((0, Some(age)))] {
+            let mut call = TcpCall::connected(flows.get(spec.clone()), &endpoint, Instant::now());
+            observe(&mut call, 5, 0, false);
+            advance(age).await;
+            observe(&mut call, 5, 0, false);
+            assert_eq!(take(), expected);
+
+            let closed = |bytes| End { bytes, has_closed: true, ..End::default() };
+            call.observe(&mut Context::from_waker(Waker::noop()), closed(5), closed(0), || false);
+            assert_eq!(take(), expected);
+
+            flows.fail(Some(spec.clone()), failure(Reason::NoHealthyEndpoint, ""));
+            assert_eq!(take(), Some((1, None)));
         }
     }
 

@@ -32,6 +32,10 @@ pub struct Batch {
     /// The addresses that are no longer unreachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reached: Vec<Str>,
+    /// Age of the newest connection that has sent data to the next hop, but is not counted,
+    /// because its protocol may have no responses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub one_way_age: Option<Duration>,
     #[serde(default)]
     pub coverage: Coverage,
     /// Bytes of HTTP bodies, or of a connection's data, from the caller. Only a proxy that delivers
@@ -69,6 +73,7 @@ impl Batch {
             response_times: Histogram::default(),
             failed_dials: Vec::new(),
             reached: Vec::new(),
+            one_way_age: None,
             coverage: Coverage::default(),
             received_bytes: 0,
             sent_bytes: 0,
@@ -85,6 +90,7 @@ impl Batch {
             || self.open.is_some()
             || !self.failed_dials.is_empty()
             || !self.reached.is_empty()
+            || self.one_way_age.is_some()
     }
 
     pub fn is_from_peer(&self) -> bool {
@@ -112,6 +118,11 @@ impl Batch {
         merge_dial(&mut self.failed_dials, FailedDial { endpoint, reason, count });
     }
 
+    /// Notes a connection for [`Self::one_way_age`].
+    pub fn add_one_way(&mut self, age: Duration) {
+        self.one_way_age = Some(self.one_way_age.map_or(age, |known| known.min(age)));
+    }
+
     /// Adds a sample that stands for `weight` calls.
     pub fn add(&mut self, weight: u64, latency: Option<Duration>, error: Option<LastError>) {
         self.counts.calls = self.counts.calls.saturating_add(weight);
@@ -132,6 +143,11 @@ fn merge_dial(dials: &mut Vec<FailedDial>, dial: FailedDial) {
     } else if dials.len() < Flow::MAX_FAILED_DIALS {
         dials.push(dial);
     }
+}
+
+/// Returns `true` if the calls fail by waiting for the next hop.
+pub const fn is_wait(reason: Reason) -> bool {
+    matches!(reason, Reason::Canceled | Reason::Stalled | Reason::Unanswered)
 }
 
 /// Classifies a response of the next hop, which is the application or else a proxy.

@@ -8,6 +8,8 @@ use model::mesh::traffic::{CURRENT_AGE, Counts, FailureHistory};
 const MIN_GAP: Duration = Duration::from_secs(3);
 /// Time without a failure after which a success ends any series.
 const MAX_GAP: Duration = Duration::from_mins(5);
+/// Maximum time from a failure to the arrival of its report.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// Mean number of failures from which episodes are outages, and not scattered failures.
 const OUTAGE_CALLS: u64 = 3;
 
@@ -52,8 +54,19 @@ impl Failures {
             history.consecutive = history.consecutive.saturating_add(failed);
         }
         if has_success {
-            history.consecutive = 0;
-            history.interval = Duration::ZERO;
+            series.resolve();
+        }
+    }
+
+    /// Notes a connection without a response that was opened `age` ago. It resolves the failures
+    /// before it once they have stopped, unless the flow is known to have responses.
+    pub(super) fn add_one_way(&mut self, age: Duration, now: Duration) {
+        let Some(series) = self.series.as_deref_mut() else { return };
+        let gap = now.saturating_sub(series.failed_at);
+        // No counted call keeps such a flow in the reports between recurring failures.
+        let min_gap = if series.history.recurs() { series.recurrence_limit() } else { MIN_GAP };
+        if !self.has_succeeded && gap >= min_gap && age <= gap.saturating_add(REPORT_DELAY) {
+            series.resolve();
         }
     }
 
@@ -63,6 +76,16 @@ impl Failures {
 }
 
 impl Series {
+    const fn resolve(&mut self) {
+        self.history.consecutive = 0;
+        self.history.interval = Duration::ZERO;
+    }
+
+    /// Returns the time without a failure after which recurring failures have stopped.
+    fn recurrence_limit(&self) -> Duration {
+        self.longest_gap.saturating_mul(2).clamp(CURRENT_AGE, MAX_GAP)
+    }
+
     /// Returns `true` if the `next` calls are not part of the series.
     fn ends_before(&self, next: &Counts, now: Duration) -> bool {
         let FailureHistory { counts, episodes, consecutive, .. } = &self.history;
@@ -70,11 +93,7 @@ impl Series {
         if *consecutive > 0 || gap < MIN_GAP {
             return false;
         }
-        let limit = if self.history.recurs() {
-            self.longest_gap.saturating_mul(2).clamp(CURRENT_AGE, MAX_GAP)
-        } else {
-            MAX_GAP
-        };
+        let limit = if self.history.recurs() { self.recurrence_limit() } else { MAX_GAP };
         let is_other_fault = next.main_reason().is_some_and(|it| counts.failed_for(it) == 0)
             && next.failed() > 0
             && counts.failed() >= OUTAGE_CALLS * u64::from(*episodes);

@@ -10,7 +10,12 @@ use model::{
     },
 };
 
-use super::{batch::Batch, failures::Failures, histogram::Histogram, slowdown::ResponseTimes};
+use super::{
+    batch::{Batch, is_wait},
+    failures::Failures,
+    histogram::Histogram,
+    slowdown::ResponseTimes,
+};
 
 /// Calls leave the window in steps of this length.
 const STEP_SECONDS: u64 = 10;
@@ -153,8 +158,15 @@ impl History {
             self.response_times.get_or_insert_default().add(times, now);
         }
         let has_open_calls = self.replace_open(&mut batch, now);
+        let one_way_age = batch.one_way_age;
         if has_open_calls || batch.counts.calls > 0 {
             self.add_calls(batch, now);
+        }
+        // The calls that failed by waiting had connected too, so a connection shows no repair.
+        if let Some(age) = one_way_age
+            && !self.latest(now).latest.main_reason().is_some_and(is_wait)
+        {
+            self.failures.add_one_way(age, now);
         }
     }
 

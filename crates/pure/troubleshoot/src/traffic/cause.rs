@@ -1,5 +1,6 @@
 //! The reason for which a pair's calls fail: its hop, its wording and its code.
 
+use mesh::traffic::is_wait;
 use model::mesh::traffic::{LastError, Reason};
 use serde::{Deserialize, Serialize};
 
@@ -222,11 +223,6 @@ fn faults_of_a_host_are_blamed_on_neither_intentions_nor_firewalls() {
         assert!(summary(Reason::ConnectFailed).contains("ephemeral port"));
         assert!(summary(Reason::HostRemoved).ends_with("host was removed"));
     }
-}
-
-/// Returns `true` if the calls fail by waiting for the next hop.
-pub(crate) const fn is_wait(reason: Reason) -> bool {
-    matches!(reason, Reason::Canceled | Reason::Stalled | Reason::Unanswered)
 }
 
 impl Cause {

@@ -78,6 +78,11 @@ impl Decoder {
                 && let Some(group) = groups.entry(id).or_insert_with(|| Group::of(&entry, plan))
             {
                 group.batch.coverage.open_calls = !self.ignores_open_calls;
+                if entry.is_one_way()
+                    && group.chain.is_some_and(|it| !self.answering.contains(&it.stat_prefix))
+                {
+                    group.batch.add_one_way(entry.duration);
+                }
                 if entry.kind.log().is_some() {
                     self.add(&entry, group, plan, scale, sampler, now);
                 } else if !self.ignores_open_calls

@@ -284,6 +284,16 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Returns `true` for a connection that has sent data, with neither an error nor a response.
+    /// Envoy reads from the caller only once it has connected to the next hop.
+    pub(super) fn is_one_way(&self) -> bool {
+        matches!(self.kind, Kind::Connection(Log::Calls) | Kind::OpenConnection)
+            && self.request_bytes > 0
+            && self.response_bytes == 0
+            && !self.has_tls_error()
+            && self.connection_failure(None).is_none()
+    }
+
     /// Returns `true` if no earlier entry has counted the connection as a call.
     pub(super) fn is_first(&self) -> bool {
         self.is_open || self.duration < OPEN_CALL_PERIOD

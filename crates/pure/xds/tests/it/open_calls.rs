@@ -204,3 +204,57 @@ fn releasing_memory_also_frees_the_flows_of_a_paused_decoder() {
         assert_eq!(agent.decoder.bytes(), 0);
     }
 }
+
+const NO_ENDPOINT: &str = "C;;;;UH";
+const ONE_WAY: &str = "c;;;;;;;h;;3;End;5;0";
+
+/// Returns `true` if two `failure`s are still reported two minutes later. `later` arrives 10 s
+/// after them.
+fn outlasts(mut agent: Agent, failure: &str, later: &[&str]) -> bool {
+    agent.receive(&[failure.to_owned(), failure.to_owned()]).unwrap();
+    agent.seconds += 8;
+    let later: Vec<String> = later.iter().copied().map(str::to_owned).collect();
+    let flow = agent.receive(&later).unwrap();
+    assert_eq!(flow.latest.calls, flow.latest.failed());
+    agent.seconds += 120;
+    agent.receive(&[]).is_some()
+}
+
+#[test]
+fn later_connection_without_a_response_resolves_failures_to_connect() {
+    for later in [ONE_WAY, "c;;;;;;;h;;2000;TcpPeriodic;5;0", "o;;;;;;;h;;10000;;5;0;7"] {
+        assert!(!outlasts(Agent::new(false), NO_ENDPOINT, &[later]), "{later}");
+        assert_eq!(Agent::new(false).receive(&[later.to_owned()]), None);
+    }
+}
+
+#[test]
+fn connection_without_a_response_hides_no_fault() {
+    let older = "o;;;;;;;h;;60000;;5;0;7";
+    let denied = "c;;;;;rbac_access_denied;;h;;3;End;5;0";
+    for later in [older, denied, "c;;;;;;;h;;3;End;0;0"] {
+        assert!(outlasts(Agent::new(false), NO_ENDPOINT, &[later]), "{later}");
+    }
+    assert!(outlasts(Agent::new(false), NO_ENDPOINT, &[NO_ENDPOINT, ONE_WAY]));
+    let canceled = "c;;;;;;;h;;4000;End;5;0";
+    assert!(outlasts(Agent::new(false), canceled, &[ONE_WAY]));
+
+    // The decoder of a new stream does not know that the flow has had responses.
+    let mut agent = Agent::new(false);
+    agent.receive(&["c;;;;;;;h;;3;End;5;5".to_owned()]);
+    agent.decoder = Decoder::default();
+    agent.seconds += 10;
+    assert!(outlasts(agent, NO_ENDPOINT, &[ONE_WAY]));
+}
+
+#[test]
+fn recurring_failures_between_one_way_connections_are_reported_until_they_stop() {
+    let mut agent = Agent::new(false);
+    let step = |period: u64| {
+        let fails = [0, 50, 100, 150, 200].contains(&period);
+        agent.receive(&[String::from(if fails { NO_ENDPOINT } else { ONE_WAY })]).is_some()
+    };
+    let reported: Vec<bool> = (0..320).map(step).collect();
+    assert!(!reported[150..300].contains(&false));
+    assert!(!reported[300..].contains(&true));
+}
