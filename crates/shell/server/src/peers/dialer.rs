@@ -77,7 +77,7 @@ impl DialConfig {
         self.secret != earlier.secret
     }
 
-    /// Returns the addresses to dial. The last that worked follow those of the peering if
+    /// Returns the addresses to dial. Those of the last stream follow those of the peering if
     /// `with_former` is set and TLS would reveal that another host has taken them over.
     fn candidates(&self, peerings: &PeeringManager, with_former: bool) -> Vec<Str> {
         let mut all = self.addresses.clone();
@@ -210,7 +210,8 @@ pub(super) async fn dial_loop(
         let (started, is_open) = (rt::now(), open_result.is_ok());
         let end = match open_result {
             Ok(open_result) => {
-                let working = WorkingAddresses::new(&dial.remote_id, &target, &candidates);
+                let working =
+                    WorkingAddresses::new(&dial.remote_id, &target, &dial.addresses, &candidates);
                 peerings.streams.set_working(&dial.id, working);
                 (tries_former, former_route) = (false, None);
                 let end = if dial.is_deleted {

@@ -1,7 +1,10 @@
 //! Dials the addresses that last led to a peer, once the ones that it advertises have failed.
 //!
 //! A peer can advertise a wrong address over a working stream. After that stream breaks, the dialer
-//! could never learn of the correction. The addresses are in the leader's memory only.
+//! could never learn of the correction. Consul also omits a restarted server for a while, and if
+//! that server becomes the leader meanwhile, all advertised servers reject the stream.
+//!
+//! The addresses are in the leader's memory only.
 
 use model::{Str, peering::PeerRoute};
 
@@ -19,15 +22,21 @@ pub(super) struct WorkingAddresses {
 }
 
 impl WorkingAddresses {
-    /// Records a stream that was opened at `dialed`. A local gateway does not reveal which of the
-    /// `candidates` it chose.
-    pub(super) fn new(remote_id: &Str, dialed: &DialAddress, candidates: &[Str]) -> Self {
+    /// Records a stream that was opened at `dialed`, while the peer's addresses were `advertised`.
+    /// A local gateway does not reveal which of the `candidates` it chose.
+    pub(super) fn new(
+        remote_id: &Str,
+        dialed: &DialAddress,
+        advertised: &[Str],
+        candidates: &[Str],
+    ) -> Self {
         let used = if dialed.is_local_gateway {
             candidates
         } else {
             std::slice::from_ref(&dialed.address)
         };
-        let addresses = used.iter().take(MAX_ADDRESSES).cloned().collect();
+        let others = advertised.iter().filter(|it| !used.contains(it));
+        let addresses = used.iter().chain(others).take(MAX_ADDRESSES).cloned().collect();
         Self { remote_id: remote_id.clone(), addresses }
     }
 
@@ -63,12 +72,21 @@ mod tests {
         let candidates = [a.clone(), b.clone()];
         let working = |address: &str, is_local_gateway| {
             let dialed = DialAddress { address: address.into(), is_local_gateway };
-            WorkingAddresses::new(&peer, &dialed, &candidates)
+            WorkingAddresses::new(&peer, &dialed, &candidates[1..], &candidates)
         };
         let advertised = [wrong, b];
         assert_eq!(working("a:1", false).former(&peer, &advertised), candidates[..1]);
         assert_eq!(working("gateway:1", true).former(&peer, &advertised), [a]);
         assert!(working("b:1", false).former(&peer, &advertised).is_empty());
         assert!(working("a:1", false).former(&other, &advertised).is_empty());
+    }
+
+    #[test]
+    fn server_that_was_withdrawn_during_the_stream_is_a_fallback() {
+        let peer = Str::from("peer");
+        let servers = ["restarted:1", "leader:1", "follower:1"].map(Str::from);
+        let dialed = DialAddress { address: "leader:1".into(), is_local_gateway: false };
+        let working = WorkingAddresses::new(&peer, &dialed, &servers, &servers);
+        assert_eq!(working.former(&peer, &servers[1..]), servers[..1]);
     }
 }
