@@ -101,3 +101,35 @@ fn rotation_waits_for_a_stopped_host_and_interrupts_no_call() {
         first.eventually("consul catalog services -node client | grep -x web", "web");
     });
 }
+
+#[test]
+fn stopped_sidecar_keeps_its_token_until_it_is_started_or_deregistered() {
+    hosts::test(|network| {
+        let [host] = network.hosts(["first"]);
+        host.init("-datacenter east");
+        for (name, port) in [("api", 9001), ("web", 9002)] {
+            host.serve(port);
+            host.start(&format!("consul connect install {name} -port {port}")).wait_ready();
+        }
+        let old = sidecar_token(&host);
+        let old_status = || host.api(Some(&old), "GET", "/v1/acl/token/self", "").unwrap().status;
+        // Stop the agent last and cleanly, so that it saves which tokens the sidecars used.
+        for job in host.jobs().iter().rev() {
+            job.interrupt();
+        }
+        restart(&host);
+
+        let rotation = host.start("consul cluster rotate-tokens -timeout 5m first");
+        let doctor = "consul doctor -format json || true";
+        let cause = "last used one, and is not connected";
+        let report = host.eventually(doctor, cause);
+        assert!(report.contains("start or deregister each stopped proxy"), "{report}");
+        host.ok("consul services deregister -id api-sidecar-proxy");
+        host.eventually(doctor, &format!("web-sidecar-proxy {cause}"));
+        assert_eq!(old_status(), 200);
+
+        host.start("consul connect install web").wait_ready();
+        assert_eq!(rotation.wait().code, Some(0), "{}", rotation.output().text());
+        assert_eq!(old_status(), 403);
+    });
+}

@@ -138,13 +138,20 @@ async fn advance(agent: &Agent, data_dir: &Path, tokens: &CurrentTokens) -> Resu
     result
 }
 
-/// Fails if a proxy that cannot reread its token file was last configured with `token`.
+/// Fails if a proxy was last configured with `token`, unless it is known to reread its token file.
+/// After a restart of the agent, a stopped built-in proxy looks like an Envoy yet to reconnect.
 fn require_unused(agent: &Agent, token: &HostToken) -> Result<(), String> {
     let hash = fingerprint(token.secret_id.expose());
     let proxies = agent.local().proxies();
     let mut users = proxies.ids().into_iter().filter(|id| proxies.is_proxy_token(id, &hash));
     match users.find(|id| !agent.proxy_configs().status(id).is_built_in()) {
-        Some(id) => Err(format!("the proxy {id} still uses one; restart it with its token file")),
+        Some(id) if agent.proxy_configs().status(&id).connected => {
+            Err(format!("the proxy {id} still uses one; restart it with its token file"))
+        }
+        Some(id) => Err(format!(
+            "the proxy {id} last used one, and is not connected; start it with its token file, or \
+             remove it with `consul services deregister` if it is no longer needed"
+        )),
         None => Ok(()),
     }
 }

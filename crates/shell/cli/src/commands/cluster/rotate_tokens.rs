@@ -80,15 +80,17 @@ impl Subcommand for RotateTokens {
         } else {
             let summary = format!("The previous tokens are still valid: {}", list(&pending));
             out.finding(Finding::new(Code::HostTokenRotation, summary).with_status(Status::Broken).fix(format!(
-                "The agent of {node} finishes the rotation when it runs this release, and no Envoy \
-                 there uses a previous token. Its log gives the cause."
+                "The agent of {node} finishes the rotation when it runs this release, and no proxy \
+                 there may need a previous token. Restart each Envoy, and start or deregister each \
+                 stopped proxy. The agent's log gives the cause."
             )));
         }
         if !unchanged.is_empty() {
             let summary = format!("These tokens were not replaced: {}", list(&unchanged));
             out.finding(Finding::new(Code::HostTokenRotation, summary).fix(
                 "A running agent replaces the tokens that it holds itself. It holds that of a \
-                 service after `consul connect install`.",
+                 service after `consul connect install`. If an earlier rotation was unfinished, \
+                 repeat this command.",
             ));
         }
         out.field("Pending", json!(pending));
