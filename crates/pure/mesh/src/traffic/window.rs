@@ -19,6 +19,8 @@ use super::{
 
 /// Calls leave the window in steps of this length.
 const STEP_SECONDS: u64 = 10;
+/// Age below which a one-way connection has closed, because an open one is reported only later.
+const QUICK_CLOSE_AGE: Duration = Duration::from_secs(1);
 /// Time for which the open calls of a batch count, unless a later batch replaces them.
 const OPEN_CALLS_AGE: Duration = Duration::from_secs(8);
 /// Typical memory of a flow's tallies and histograms, in bytes.
@@ -162,9 +164,10 @@ impl History {
         if has_open_calls || batch.counts.calls > 0 {
             self.add_calls(batch, now);
         }
-        // The calls that failed by waiting had connected too, so a connection shows no repair.
+        // The calls that failed by waiting had connected too, so only a quick end shows a repair.
         if let Some(age) = one_way_age
-            && !self.latest(now).latest.main_reason().is_some_and(is_wait)
+            && (age < QUICK_CLOSE_AGE
+                || !self.latest(now).latest.main_reason().is_some_and(is_wait))
         {
             self.failures.add_one_way(age, now);
         }

@@ -237,7 +237,8 @@ fn connection_without_a_response_hides_no_fault() {
     }
     assert!(outlasts(Agent::new(false), NO_ENDPOINT, &[NO_ENDPOINT, ONE_WAY]));
     let canceled = "c;;;;;;;h;;4000;End;5;0";
-    assert!(outlasts(Agent::new(false), canceled, &[ONE_WAY]));
+    assert!(outlasts(Agent::new(false), canceled, &["c;;;;;;;h;;2000;TcpPeriodic;5;0"]));
+    assert!(!outlasts(Agent::new(false), canceled, &[ONE_WAY]));
 
     // The decoder of a new stream does not know that the flow has had responses.
     let mut agent = Agent::new(false);
