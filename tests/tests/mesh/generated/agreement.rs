@@ -15,6 +15,8 @@ const LOOKBACK: Duration = Duration::from_secs(2);
 /// Part of the deadline that a change may use to reach the calls. If it takes longer, as when a
 /// proxy backs off, the deadline moves by the excess.
 const PROPAGATION: Duration = Duration::from_secs(2);
+/// Extends the 8 s after the last failed call to the documented 14 s for one of a peer's instances.
+const INSTANCE_DELAY: Duration = Duration::from_secs(6);
 pub(super) const TRACE_INTERVAL: Duration = Duration::from_millis(2_500);
 /// The causes that both commands read from the peer's store. Others depend on the moment of a probe
 /// or of a proxy's report.
@@ -102,6 +104,13 @@ impl Observation {
             && self.episodes >= episodes
             && self.start <= self.outcome_since + Duration::from_secs(seconds)
             && seen.is_only_intermittent()
+    }
+
+    /// Returns `true` if only `doctor` still reports failures, and only for some of the instances.
+    fn awaits_instance(&self) -> bool {
+        self.outcome == Outcome::AllSucceed
+            && self.outcome.allows(self.trace.verdict)
+            && self.doctor.is_broken_only_at_some_instances()
     }
 
     fn agrees(&self, active: &[Change]) -> bool {
@@ -211,11 +220,14 @@ pub(super) fn measure(pair: &Pair, timing: Timing) -> Agreement {
         // Calls that keep changing their outcome cannot postpone the result forever.
         let origin =
             (last.outcome_since - PROPAGATION).clamp(changed, changed + 4 * timing.deadline);
-        if delay.is_some() || last.start >= origin + timing.deadline {
+        let deadline = origin + timing.deadline;
+        let is_waiting = last.start >= deadline && last.awaits_instance();
+        let limit = if is_waiting { deadline + INSTANCE_DELAY } else { deadline };
+        if delay.is_some() || last.start >= limit {
             return Agreement { delay, is_extended, last };
         }
-        is_extended |= last.start >= changed + timing.deadline;
-        next_trace(origin + timing.deadline);
+        is_extended |= !is_waiting && last.start >= changed + timing.deadline;
+        next_trace(limit);
         last = Observation::take(pair);
     }
 }

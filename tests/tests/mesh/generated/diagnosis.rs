@@ -48,6 +48,12 @@ impl Diagnosis {
             && problems.all(|finding| finding.to_string().contains(" intermittent"))
     }
 
+    pub(super) fn is_broken_only_at_some_instances(&self) -> bool {
+        let mut broken = self.findings.iter().filter(|finding| finding["Status"] == "broken");
+        self.verdict == Verdict::Broken
+            && broken.all(|finding| finding.to_string().contains("Other instances succeed."))
+    }
+
     pub(super) fn first_broken(&self) -> Option<&str> {
         self.findings.iter().find(|finding| finding["Status"] == "broken")?["Code"].as_str()
     }
