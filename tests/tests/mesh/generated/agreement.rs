@@ -138,7 +138,10 @@ impl Observation {
         if self.outcome != Outcome::AllSucceed {
             // A rule that names the caller is deliberate.
             let is_denied = self.trace.problems().any(|code| code == "intention.denied");
-            self.outcome.allows(*verdict) || (is_denied && *verdict == Verdict::Warning)
+            // A deregistered sidecar reports no calls, so `doctor` cannot know that any fail.
+            let is_unreported = self.trace.problems().any(|code| code == "source.no-sidecar");
+            self.outcome.allows(*verdict)
+                || ((is_denied || is_unreported) && *verdict == Verdict::Warning)
         } else if self.confirms_recurrence(&self.doctor) {
             true
         } else if active.is_empty() {
