@@ -150,7 +150,8 @@ impl Fault {
             };
             let agent = system.cluster(side).agent();
             let attempt = || report::expect_output(agent, line, Some(exit_code), texts);
-            poll::until(STEP_TIMEOUT, attempt)?;
+            // Keep calling, because a verdict may need a failure that is still current.
+            poll::until(STEP_TIMEOUT, || attempt().inspect_err(|_| drop(system.call())))?;
         }
         Ok(())
     }
