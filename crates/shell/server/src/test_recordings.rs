@@ -21,12 +21,6 @@ pub(crate) fn check_message<T: Serialize + DeserializeOwned>(method: &str, part:
     recordings::check(&format!("{method}.{part}"), Format::MessagePack, write::<T>, reencode::<T>);
 }
 
-/// Replaces [`check_message`] until a release has recorded the method.
-pub(crate) fn check_unreleased<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
-    let name = format!("{method}.{part}");
-    recordings::check_unreleased(&name, Format::MessagePack, write::<T>, reencode::<T>);
-}
-
 pub(crate) fn check_method<Request, Response>(method: &str)
 where
     Request: Serialize + DeserializeOwned,

@@ -260,12 +260,11 @@ fn failed(error: RpcError) -> Result<Body, Rejection> {
 
 #[test]
 fn transfers_keep_their_released_format() {
-    use crate::test_recordings::{check_message, check_method, check_unreleased};
+    use crate::test_recordings::{check_message, check_method};
 
     check_method::<BeginSave, SaveHeader>(SAVE);
     check_method::<BeginRestore, Restored>(RESTORE);
     check_message::<RestoreOptions>(RESTORE, "options");
-    check_unreleased::<BeginRestore>(DRY_RUN, "request");
-    check_unreleased::<Result<Restored, RpcError>>(DRY_RUN, "response");
-    check_unreleased::<RestoreOptions>(DRY_RUN, "options");
+    check_method::<BeginRestore, Restored>(DRY_RUN);
+    check_message::<RestoreOptions>(DRY_RUN, "options");
 }
