@@ -25,6 +25,7 @@ const FORMAT_2: &str = "2-c70ea10";
 const FORMAT_3: &str = "3-31a8f01";
 const FORMAT_4: &str = "4-beb8d39f";
 const FORMAT_5: &str = "5-bf8ff7c7";
+const FORMAT_6: &str = "6-501a3f08";
 
 /// Maximum time for an agent to sync its services and fetch its proxy configurations.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,7 +36,7 @@ fn every_sample_has_a_test() {
     let dirs = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
     let mut names: Vec<_> = dirs.map(|entry| entry.file_name()).collect();
     names.sort();
-    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5]);
+    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 const FORMAT_4: &str = "tests/data/released/4-beb8d39f";
 const FORMAT_5: &str = "tests/data/released/5-bf8ff7c7";
+const FORMAT_6: &str = "tests/data/released/6-501a3f08";
 
 const SERVER: &str = "HOME=/srv/one consul";
 const CLIENT: &str = "HOME=/srv/two CONSUL_HTTP_ADDR=127.0.0.1:8510 consul";
@@ -27,25 +28,16 @@ fn hosts_of_format_4_start_again_and_admit_a_new_host() {
 
 #[test]
 fn hosts_of_format_5_start_again_with_their_tunnel_removals_and_join_token() {
+    hosts::test(|network| start_with_tunnel_and_removals(&network.host("sample"), FORMAT_5));
+}
+
+#[test]
+fn hosts_of_format_6_start_again_with_the_removals_of_partitions() {
     hosts::test(|network| {
         let [host] = network.hosts(["sample"]);
-        let recorded = read_hosts_json(FORMAT_5);
-        unpack(&host, FORMAT_5);
-        start_server_and_client(&host);
-        call_the_site(&host);
-
+        start_with_tunnel_and_removals(&host, FORMAT_6);
         let one = Api::new(&host, "one", 8500);
-        let site = Api::new(&host, "site", 8530);
-        assert_recorded_responses(&one, &site, &recorded["answers"]);
-        assert_recorded_authorizations(&one, &site, &recorded["answers"]);
-        assert_removed_agent_is_rejected(&host);
-
-        join_third_host(&host, recorded["join token"].as_str().unwrap());
-        let tokens = host.run(&format!("{SERVER} cluster token create")).join_tokens();
-        host.write("four/.config/consul/consul.d/ports.hcl", FOURTH_PORTS);
-        let join = "HOME=$HOME/four consul cluster join -foreground -node four -bind 127.0.0.5";
-        host.start(&format!("{join} {}", tokens[0])).wait_ready();
-        host.eventually(&format!("{SERVER} members | grep -c alive"), "4");
+        assert_confined_removals(|name| one.get(&format!("/v1/cluster/hosts?partition={name}")));
     });
 }
 
@@ -56,15 +48,56 @@ fn scheduled_backup_of_format_4_restores_an_empty_host() {
 
 #[test]
 fn scheduled_backup_of_format_5_restores_an_empty_host_with_the_removals() {
+    hosts::test(|network| restore_with_removals(&network.host("new"), FORMAT_5));
+}
+
+#[test]
+fn scheduled_backup_of_format_6_restores_an_empty_host_with_the_removals() {
     hosts::test(|network| {
         let [host] = network.hosts(["new"]);
-        restore_newest_backup(&host, FORMAT_5);
-        let recorded = read_hosts_json(FORMAT_5);
-        let restored = by_node(&host.run("consul cluster hosts -format json").json());
-        for node in ["server", "gone-snap", "left", "gone-tail"] {
-            assert_has_fields(&restored[node], &recorded["answers"]["hosts"][node]);
-        }
+        restore_with_removals(&host, FORMAT_6);
+        assert_confined_removals(|name| {
+            host.run(&format!("consul cluster hosts -format json -partition {name}")).json()
+        });
     });
+}
+
+fn start_with_tunnel_and_removals(host: &Host, sample: &str) {
+    let recorded = read_hosts_json(sample);
+    unpack(host, sample);
+    start_server_and_client(host);
+    call_the_site(host);
+
+    let one = Api::new(host, "one", 8500);
+    let site = Api::new(host, "site", 8530);
+    assert_recorded_responses(&one, &site, &recorded["answers"]);
+    assert_recorded_authorizations(&one, &site, &recorded["answers"]);
+    assert_removed_agent_is_rejected(host);
+
+    join_third_host(host, recorded["join token"].as_str().unwrap());
+    let tokens = host.run(&format!("{SERVER} cluster token create")).join_tokens();
+    host.write("four/.config/consul/consul.d/ports.hcl", FOURTH_PORTS);
+    let join = "HOME=$HOME/four consul cluster join -foreground -node four -bind 127.0.0.5";
+    host.start(&format!("{join} {}", tokens[0])).wait_ready();
+    host.eventually(&format!("{SERVER} members | grep -c alive"), "4");
+}
+
+fn restore_with_removals(host: &Host, sample: &str) {
+    restore_newest_backup(host, sample);
+    let recorded = read_hosts_json(sample);
+    let restored = by_node(&host.run("consul cluster hosts -format json").json());
+    for node in ["server", "gone-snap", "left", "gone-tail"] {
+        assert_has_fields(&restored[node], &recorded["answers"]["hosts"][node]);
+    }
+}
+
+/// Each of these hosts was in a partition with its own name.
+fn assert_confined_removals(list_hosts_of_partition: impl Fn(&str) -> Value) {
+    let recorded = read_hosts_json(FORMAT_6);
+    for name in ["team-snap", "team-tail"] {
+        let hosts = by_node(&list_hosts_of_partition(name));
+        assert_has_fields(&hosts[name], &recorded["answers"]["confined removals"][name]);
+    }
 }
 
 /// Unpacks a sample. Its configuration names paths under `/srv`, and all of its agents use loopback

@@ -8,7 +8,7 @@ use product_tests::project;
 
 use crate::step::{self, execute};
 
-/// The commit of the last release, 0.5.0.
+/// The commit of 0.5.0, the last release before the version in `Cargo.toml`.
 const LAST_RELEASE: &str = "bf8ff7c79dcb07062b03991cfef4d51d074c0428";
 
 pub(crate) fn last_release() -> Result<PathBuf, String> {
@@ -47,10 +47,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn last_release_is_the_one_with_the_newest_data_sample() {
+    fn last_release_has_the_newest_data_sample_of_an_earlier_version() {
+        let table =
+            std::fs::read_to_string(project::path("tests/data/released/README.md")).unwrap();
+        let is_of_this_version =
+            |name: &str| table.contains(&format!("| `{name}` | {} |", env!("CARGO_PKG_VERSION")));
         let entries = std::fs::read_dir(project::path("tests/data/released")).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let samples = names.filter_map(|name| {
+        let samples = names.filter(|name| !is_of_this_version(name)).filter_map(|name| {
             let (number, commit) = name.split_once('-')?;
             Some((number.parse::<u32>().ok()?, commit.to_owned()))
         });

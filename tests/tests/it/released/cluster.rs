@@ -11,7 +11,8 @@ use product_tests::scratch::Scratch;
 use product_tests::{http, serve_http};
 
 use super::{
-    FORMAT_3, FORMAT_4, FORMAT_5, ReleaseSample, difference, other_peers, to_hcl, wait_for_peering,
+    FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, ReleaseSample, difference, other_peers, to_hcl,
+    wait_for_peering,
 };
 use crate::consul_binary;
 use crate::peers::Cluster;
@@ -38,6 +39,11 @@ fn opens_format_5_cluster_carries_calls_and_survives_its_leader() {
 }
 
 #[test]
+fn opens_format_6_cluster_carries_calls_and_survives_its_leader() {
+    open_call_and_kill_leader(FORMAT_6);
+}
+
+#[test]
 fn restores_format_3_archive_into_three_servers() {
     restore_into_three_servers(FORMAT_3);
 }
@@ -50,6 +56,11 @@ fn restores_format_4_archive_into_three_servers() {
 #[test]
 fn restores_format_5_archive_into_three_servers() {
     restore_into_three_servers(FORMAT_5);
+}
+
+#[test]
+fn restores_format_6_archive_into_three_servers() {
+    restore_into_three_servers(FORMAT_6);
 }
 
 fn open_call_and_kill_leader(format: &str) {
