@@ -70,6 +70,7 @@ fn start_with_tunnel_and_removals(host: &Host, sample: &str) {
 
     let one = Api::new(host, "one", 8500);
     let site = Api::new(host, "site", 8530);
+    assert_gossip_key(&one, sample, &recorded["answers"]["gossip keys"]);
     assert_recorded_responses(&one, &site, &recorded["answers"]);
     assert_recorded_authorizations(&one, &site, &recorded["answers"]);
     assert_removed_agent_is_rejected(host);
@@ -150,15 +151,27 @@ fn call_the_site(host: &Host) {
     host.eventually("curl -sSm 5 127.0.0.1:9100/v1/status/leader", "127.0.0.4:8300");
 }
 
+fn assert_gossip_key(one: &Api<'_>, sample: &str, recorded: &Value) {
+    // Format 6 was recorded while a partition's removal waited for the next hourly rotation.
+    let is_rotation_due = sample == FORMAT_6;
+    let result = poll::until(TIMEOUT, || {
+        let keyrings = one.get("/v1/operator/keyring");
+        let lan = keyrings.as_array().unwrap().iter().find(|pool| pool["WAN"] == false).unwrap();
+        let keys = sorted_keys(&lan["Keys"]);
+        match (keys.len(), json!(keys) != *recorded) {
+            (1, is_replaced) if is_replaced == is_rotation_due => Ok(()),
+            (count, is_replaced) => Err(format!("{count} gossip keys, replaced: {is_replaced}")),
+        }
+    });
+    assert_eq!(result, Ok(()));
+}
+
 fn assert_recorded_responses(one: &Api<'_>, site: &Api<'_>, recorded: &Value) {
     let hosts = by_node(&one.get("/v1/cluster/hosts"));
     assert_eq!(sorted_keys(&hosts), sorted_keys(&recorded["hosts"]));
     for node in sorted_keys(&hosts) {
         assert_has_fields(&hosts[node], &recorded["hosts"][node]);
     }
-    let keyrings = one.get("/v1/operator/keyring");
-    let lan = keyrings.as_array().unwrap().iter().find(|pool| pool["WAN"] == false).unwrap();
-    assert_eq!(json!(sorted_keys(&lan["Keys"])), recorded["gossip keys"]);
     assert_has_fields(&site.get("/v1/operator/peering-terms/hub"), &recorded["terms at site"]);
     let instances = by_node(&one.get("/v1/catalog/service/meter?peer=site"));
     assert_eq!(json!(sorted_keys(&instances)), recorded["nodes of meter"]);
