@@ -152,6 +152,7 @@ fn call_the_site(host: &Host) {
 }
 
 fn assert_gossip_key(one: &Api<'_>, sample: &str, recorded: &Value) {
+    assert_eq!(recorded.as_array().unwrap().len(), 1);
     // Format 6 was recorded while a partition's removal waited for the next hourly rotation.
     let is_rotation_due = sample == FORMAT_6;
     let result = poll::until(TIMEOUT, || {

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::data_dir;
 use super::facts::{self, Surface};
 
-/// Total time budget for retrying `GET` requests whose responses lack an expected field or header.
+/// Total time budget for retrying reads whose responses lack an expected field or header.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const MANAGEMENT_TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
@@ -84,7 +84,8 @@ impl<'a> CorpusRunner<'a> {
         let text = std::fs::read_to_string(data_dir().join(name)).unwrap();
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let retry = self.deadline.saturating_duration_since(Instant::now());
-            let retry = if line.starts_with("GET ") { retry } else { Duration::ZERO };
+            let is_read = line.starts_with("GET ") || line.starts_with("consul status");
+            let retry = if is_read { retry } else { Duration::ZERO };
             let facts = poll::until(retry, || match self.run_line(line) {
                 facts if self.expected.is_covered(line, &facts) => Ok(facts),
                 facts => Err(facts),

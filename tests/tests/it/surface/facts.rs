@@ -28,7 +28,9 @@ impl Surface {
     }
 
     pub(super) fn add(&mut self, subject: &str, facts: impl IntoIterator<Item = String>) {
-        for fact in facts {
+        // A wrapped sentence in a help text can start with a flag and a comma.
+        let is_prose = |fact: &str| fact.starts_with('-') && fact.ends_with(',');
+        for fact in facts.into_iter().filter(|fact| !is_prose(fact)) {
             self.0.entry(subject.to_owned()).or_default().insert(fact);
         }
     }
