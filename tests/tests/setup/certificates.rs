@@ -139,7 +139,11 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         assert!(s2.ok(&format!("{consul} cluster remove s1")).contains("Begin a rotation"));
         [&s2, &s3, &s4, &c1].iter().for_each(|host| await_generation(host, 4));
         restart(&s1);
-        s1.jobs().last().unwrap().wait_for("UnknownCA");
+        // It can learn of its removal, and exit, before it has presented a renewed certificate.
+        wait("the refusal", || {
+            let log = s1.jobs().last().unwrap().output().text();
+            log.contains("UnknownCA") || log.contains("this host was removed from the cluster")
+        });
         await_generation(&s1, 2);
         assert!(!s2.ok(&format!("{consul} operator raft list-peers")).contains("s1 "));
 
