@@ -121,7 +121,7 @@ fn wait_until_working(pair: &Pair) -> Result<(), String> {
         let is_working = seen.outcome == Outcome::AllSucceed
             && [&seen.trace, &seen.doctor]
                 .iter()
-                .all(|it| it.verdict == Verdict::Ok || seen.confirms_recurrence(it));
+                .all(|it| it.verdict == Verdict::Ok || seen.confirms_recurrence(it, &[]));
         if is_working { Ok(()) } else { Err(seen.to_string()) }
     })
 }

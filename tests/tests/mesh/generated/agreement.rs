@@ -92,8 +92,9 @@ impl Observation {
     }
 
     /// Returns `true` if the calls succeed, and the caller's own earlier failures were frequent and
-    /// recent enough for the report of intermittent failures that `seen` consists of.
-    pub(super) fn confirms_recurrence(&self, seen: &Diagnosis) -> bool {
+    /// recent enough for the report of intermittent failures that `seen` consists of, apart from
+    /// findings with an `ignored` status.
+    pub(super) fn confirms_recurrence(&self, seen: &Diagnosis, ignored: &[&str]) -> bool {
         // The documented limits, with 10 seconds for the delay of a report.
         let (episodes, seconds) = match seen.verdict {
             Verdict::Warning => (3, 310),
@@ -103,7 +104,7 @@ impl Observation {
         self.outcome == Outcome::AllSucceed
             && self.episodes >= episodes
             && self.start <= self.outcome_since + Duration::from_secs(seconds)
-            && seen.is_only_intermittent()
+            && seen.is_only_intermittent(ignored)
     }
 
     /// Returns `true` if only `doctor` still reports failures, and only for some of the instances.
@@ -114,7 +115,7 @@ impl Observation {
     }
 
     fn agrees(&self, active: &[Change]) -> bool {
-        let recurs = self.confirms_recurrence(&self.trace);
+        let recurs = self.confirms_recurrence(&self.trace, &["warning", "unknown"]);
         (recurs || self.outcome.allows(self.trace.verdict))
             && self.is_doctor_right(active)
             && self.has_one_cause(active)
@@ -135,6 +136,8 @@ impl Observation {
     /// changes that have no effect.
     fn is_doctor_right(&self, active: &[Change]) -> bool {
         let Diagnosis { verdict, findings, .. } = &self.doctor;
+        // A change in effect may have its own warning beside the intermittent failures.
+        let ignored: &[&str] = if active.is_empty() { &[] } else { &["warning"] };
         if self.outcome != Outcome::AllSucceed {
             // A rule that names the caller is deliberate.
             let is_denied = self.trace.problems().any(|code| code == "intention.denied");
@@ -142,7 +145,7 @@ impl Observation {
             let is_unreported = self.trace.problems().any(|code| code == "source.no-sidecar");
             self.outcome.allows(*verdict)
                 || ((is_denied || is_unreported) && *verdict == Verdict::Warning)
-        } else if self.confirms_recurrence(&self.doctor) {
+        } else if self.confirms_recurrence(&self.doctor, ignored) {
             true
         } else if active.is_empty() {
             *verdict == Verdict::Ok

@@ -42,8 +42,10 @@ impl Diagnosis {
     }
 
     /// Returns `true` if all problems are failures that recur, as a series of faults causes them.
-    pub(super) fn is_only_intermittent(&self) -> bool {
-        let mut problems = self.findings.iter().filter(|finding| finding["Status"] != "ok");
+    pub(super) fn is_only_intermittent(&self, ignored: &[&str]) -> bool {
+        let mut problems = self.findings.iter().filter(|finding| {
+            finding["Status"] != "ok" && ignored.iter().all(|it| finding["Status"] != *it)
+        });
         self.problems().next().is_some()
             && problems.all(|finding| finding.to_string().contains(" intermittent"))
     }
