@@ -112,7 +112,7 @@ impl Server {
                 Ok(Err(error)) => error,
                 Err(_) => format!("timed out after {attempt_timeout:?}"),
             };
-            attempt_timeout += attempt_timeout / 50;
+            attempt_timeout = WAIT_TIMEOUT.min(attempt_timeout + attempt_timeout / 50);
             if let Some(status) = self.process.exit_status() {
                 return Err(self.error_with_log(&format!("exited ({status})")));
             }
