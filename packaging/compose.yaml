@@ -3,7 +3,7 @@
 name: proconsul
 
 x-image: &image
-  image: ${PROCONSUL_IMAGE:-proconsul:0.6.0}
+  image: ${PROCONSUL_IMAGE:-proconsul:0.7.0}
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
 

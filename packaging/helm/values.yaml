@@ -2,7 +2,7 @@
 # each cluster. See docs/start/kubernetes.md.
 global:
   name: consul
-  image: proconsul:0.6.0
+  image: proconsul:0.7.0
   peering:
     enabled: true
   tls:

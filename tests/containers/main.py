@@ -15,7 +15,7 @@ from pathlib import Path
 
 DIRECTORY = Path(sys.argv[2]).resolve()
 UNPACKED = DIRECTORY / "unpacked"
-IMAGE = "proconsul:0.6.0"
+IMAGE = "proconsul:0.7.0"
 COMPOSE = f"{shlex.quote(sys.executable)} -m podman_compose --file packaging/compose.yaml"
 TOKEN_FILE = "/consul/data/.config/consul/tokens/management.token"
 SERVICE_TOKEN_FILE = "/consul/data/service.token"

@@ -17,7 +17,7 @@ from system import (
     wait_for,
 )
 
-IMAGE = "proconsul:0.6.0"
+IMAGE = "proconsul:0.7.0"
 NAMESPACE = "consul"
 
 
