@@ -8,8 +8,8 @@ use product_tests::project;
 
 use crate::step::{self, execute};
 
-/// The commit of 0.5.0, the last release before the version in `Cargo.toml`.
-const LAST_RELEASE: &str = "bf8ff7c79dcb07062b03991cfef4d51d074c0428";
+/// The commit of 0.6.0, the last release before the version in `Cargo.toml`.
+const LAST_RELEASE: &str = "99d8ce762def0f18eb6cde8180e9450758a94563";
 
 pub(crate) fn last_release() -> Result<PathBuf, String> {
     binary::path_from_env(LAST_RELEASE_ENV)
@@ -47,18 +47,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn last_release_has_the_newest_data_sample_of_an_earlier_version() {
-        let table =
-            std::fs::read_to_string(project::path("tests/data/released/README.md")).unwrap();
-        let is_of_this_version =
-            |name: &str| table.contains(&format!("| `{name}` | {} |", env!("CARGO_PKG_VERSION")));
-        let entries = std::fs::read_dir(project::path("tests/data/released")).unwrap();
-        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let samples = names.filter(|name| !is_of_this_version(name)).filter_map(|name| {
-            let (number, commit) = name.split_once('-')?;
-            Some((number.parse::<u32>().ok()?, commit.to_owned()))
-        });
-        assert!(LAST_RELEASE.starts_with(&samples.max().unwrap().1));
+    fn last_release_is_the_newest_earlier_one_and_has_a_data_sample() {
+        let read = |path| std::fs::read_to_string(project::path(path)).unwrap();
+        let changelog = read("CHANGELOG.md");
+        let headings = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+        let mut releases = headings.filter_map(|heading| heading.split_once(" ("));
+        let (version, details) =
+            releases.find(|(version, _)| *version != env!("CARGO_PKG_VERSION")).unwrap();
+        assert!(details.starts_with(&LAST_RELEASE[..8]), "{version} ({details}");
+        assert!(read("tests/data/released/README.md").contains(&format!("` | {version} |")));
     }
 
     #[test]
