@@ -86,6 +86,13 @@ fn decodes_log_entries_of_every_release() {
     }
 }
 
+/// All changes of a release share one apply version: 10 in 0.6, and 11 in 0.7.
+#[test]
+fn release_adds_at_most_one_apply_version() {
+    let minor: u32 = env!("CARGO_PKG_VERSION_MINOR").parse().unwrap();
+    assert!(state::APPLY_VERSION <= minor + 4, "use the version that this release has added");
+}
+
 #[test]
 fn this_release_has_recorded_every_command() {
     for (position, command) in samples::commands().iter().enumerate() {
