@@ -19,6 +19,7 @@ mod methods;
 mod names;
 mod paths;
 mod purity;
+mod seeds;
 mod sleeps;
 mod spawns;
 mod test_inputs;
@@ -62,6 +63,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(first_line::check(&files));
     findings.extend(names::check(&files));
     findings.extend(vocabulary::check(&files));
+    findings.extend(seeds::check(&files));
     findings.extend(sleeps::check(&files));
     findings.extend(spawns::check(&files));
     findings.extend(test_inputs::check(&files));

@@ -14,12 +14,18 @@ pub(crate) struct SourceFile {
 
 impl SourceFile {
     #[cfg(test)]
-    pub(super) fn new(path: &str, text: &str) -> Self {
+    pub(crate) fn new(path: &str, text: &str) -> Self {
         Self { path: path.to_owned(), text: text.to_owned() }
     }
 
     pub(crate) fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
+    }
+
+    /// Also recognizes a file that imports the runner with `use super::*`.
+    pub(crate) fn uses_proptest(&self) -> bool {
+        let has = |name: &str| memchr::memmem::find(self.text.as_bytes(), name.as_bytes());
+        self.is_rust() && has("proptest").or_else(|| has("TestRunner")).is_some()
     }
 
     /// Returns `true` if the file is under the directory `folder`.

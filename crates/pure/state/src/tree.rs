@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn sorted_tree_equals_a_map_and_has_minimal_differences() {
         let batches = vec(vec((0..64_u8, any::<Option<bool>>()), 0..30), 1..8);
-        let result = TestRunner::deterministic().run(&batches, |mut batches| {
+        let result = TestRunner::default().run(&batches, |mut batches| {
             batches.push((0..64).map(|key| (key, None)).collect());
             let mut tree = Tree::<Entry>::default();
             let mut map: BTreeMap<u8, bool> = BTreeMap::new();
@@ -335,7 +335,7 @@ mod tests {
     #[test]
     fn differences_are_correct_for_unsorted_lists() {
         let list = || vec((0..8_u8, any::<bool>()), 0..40);
-        let result = TestRunner::deterministic().run(&(list(), list()), |(old, new)| {
+        let result = TestRunner::default().run(&(list(), list()), |(old, new)| {
             assert_eq!(replay(&old.into(), &new.clone().into()), new);
             Ok(())
         });

@@ -22,7 +22,7 @@ fn height(node: &Node<usize>) -> usize {
 fn every_version_equals_a_standard_map() {
     let keys: Vec<Key> = (0..KEYS).map(|number| Key::of(&[&format!("{number:03}")])).collect();
     let steps = collection::vec((0..4_u8, collection::vec(0..KEYS, 0..90)), 1..7);
-    let result = TestRunner::deterministic().run(&steps, |mut steps| {
+    let result = TestRunner::default().run(&steps, |mut steps| {
         steps.push((3, (0..KEYS).collect()));
         let mut map = KeyMap::default();
         let mut expected = BTreeMap::new();

@@ -430,11 +430,7 @@ fn any_part() -> impl Strategy<Value = (Vec<Entry>, Delta)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 128,
-        rng_seed: prop::test_runner::RngSeed::Fixed(1),
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
     fn any_acknowledged_update_has_its_digest_in_the_store(

@@ -81,10 +81,9 @@ fn round_trip<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> T
     msgpack::read(&msgpack::write(Vec::new(), value).unwrap()).unwrap()
 }
 
-/// Calls `test` with the same sequences in every run.
 fn for_sequences<S: Strategy>(step: S, test: impl Fn(Vec<S::Value>)) {
     let config = ProptestConfig { cases: 32, failure_persistence: None, ..Default::default() };
-    let mut runner = TestRunner::new_with_rng(config, TestRunner::deterministic().new_rng());
+    let mut runner = TestRunner::new(config);
     let result = runner.run(&prop::collection::vec(step, 1..120), |steps| {
         test(steps);
         Ok(())

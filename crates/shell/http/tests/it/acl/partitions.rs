@@ -249,7 +249,7 @@ async fn nothing_that_an_administrator_creates_grants_access_outside_the_partiti
     let builtin = json!({"Name": "mine", "Rules": RULES[0]});
     team.put(&format!("acl/policy/{GLOBAL_MANAGEMENT}"), FINANCE, builtin).await.unwrap_err();
 
-    let mut cases = Cases { runner: TestRunner::deterministic(), outcomes: BTreeMap::new() };
+    let mut cases = Cases { runner: TestRunner::default(), outcomes: BTreeMap::new() };
     for number in 0..400 {
         let name = format!("case-{number}");
         let own = json!({"Name": name});

@@ -65,10 +65,9 @@ fn vary_node(row: &mut CheckServiceNode, bits: u8) {
     }
 }
 
-/// Calls `test` with the same 48 sequences in every run.
 fn for_sequences<S: Strategy>(step: S, test: impl Fn(Vec<S::Value>)) {
     let config = ProptestConfig { cases: 48, failure_persistence: None, ..Default::default() };
-    let mut runner = TestRunner::new_with_rng(config, TestRunner::deterministic().new_rng());
+    let mut runner = TestRunner::new(config);
     let result = runner.run(&prop::collection::vec(step, 1..20), |steps| {
         test(steps);
         Ok(())
