@@ -12,8 +12,17 @@ use std::{cmp::Ordering, fmt, mem, slice, sync::Arc};
 use crate::Key;
 
 /// Maximum number of entries of a node. With the one that splits it, a leaf of rows takes 512
-/// bytes. Small in tests, so that they build deep trees.
-const FANOUT: usize = if cfg!(test) { 4 } else { 15 };
+/// bytes.
+const FANOUT: usize = 15;
+
+#[cfg(test)]
+use tests::fanout;
+
+#[cfg(not(test))]
+#[inline]
+const fn fanout() -> usize {
+    FANOUT
+}
 
 /// A map that is cloned in constant time.
 #[derive(Clone)]
@@ -129,7 +138,7 @@ impl<V: Clone> KeyMap<V> {
     }
 
     fn split_root(&mut self) {
-        while self.root.width() > FANOUT {
+        while self.root.width() > fanout() {
             let mut children = vec![(Key::of(&[]), mem::take(&mut self.root))];
             split_child(&mut children, 0);
             self.root = Arc::new(Node::Branch(children));
@@ -185,7 +194,7 @@ impl<V: Clone> Node<V> {
                     Ok(at) => entries[at].1 = value,
                     Err(at) => {
                         // Doubling would allocate more than a leaf can use.
-                        entries.reserve_exact(FANOUT + 1 - entries.len());
+                        entries.reserve_exact(fanout() + 1 - entries.len());
                         entries.insert(at, (key, value));
                     }
                 }
@@ -236,7 +245,7 @@ impl<V: Clone> Node<V> {
 /// Splits the child at `at` into the fewest nodes that are not too wide.
 #[inline]
 fn split_child<V: Clone>(children: &mut Vec<Child<V>>, at: usize) {
-    if children[at].1.width() > FANOUT {
+    if children[at].1.width() > fanout() {
         let later = match Arc::make_mut(&mut children[at].1) {
             Node::Leaf(entries) => split_entries(entries, Node::Leaf),
             Node::Branch(entries) => split_entries(entries, Node::Branch),
@@ -251,7 +260,7 @@ fn split_entries<T, V>(
     node: impl Fn(Vec<(Key, T)>) -> Node<V>,
 ) -> Vec<Child<V>> {
     let mut later = Vec::new();
-    for parts in (2..=entries.len().div_ceil(FANOUT)).rev() {
+    for parts in (2..=entries.len().div_ceil(fanout())).rev() {
         let part = entries.split_off(entries.len() - entries.len() / parts);
         later.push((part[0].0.clone(), Arc::new(node(part))));
     }
@@ -262,7 +271,7 @@ fn split_entries<T, V>(
 
 /// Joins the child at `at` with a neighbour if it is less than half full.
 fn join_child<V: Clone>(children: &mut Vec<Child<V>>, at: usize) {
-    if children[at].1.width() < FANOUT / 2 {
+    if children[at].1.width() < fanout() / 2 {
         let left = at.saturating_sub(1);
         let (bound, right) = children.remove(left + 1);
         match (Arc::make_mut(&mut children[left].1), Arc::unwrap_or_clone(right)) {
@@ -421,7 +430,7 @@ impl<V: Clone> Clone for Node<V> {
     fn clone(&self) -> Self {
         match self {
             Self::Leaf(entries) => {
-                let mut copy = Vec::with_capacity(FANOUT + 1);
+                let mut copy = Vec::with_capacity(fanout() + 1);
                 copy.extend_from_slice(entries);
                 Self::Leaf(copy)
             }

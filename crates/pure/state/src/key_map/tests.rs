@@ -1,18 +1,25 @@
 //! Compares the map with that of the standard library.
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
 
 use proptest::{collection, test_runner::TestRunner};
 
 use super::*;
 
-const KEYS: u8 = 120;
+thread_local! {
+    /// Small by default, so that the crate's tests build deep trees.
+    static TEST_FANOUT: Cell<usize> = const { Cell::new(4) };
+}
+
+pub(super) fn fanout() -> usize {
+    TEST_FANOUT.get()
+}
 
 /// Returns the height of a subtree, whose nodes must be at least half full and equally deep.
 fn height(node: &Node<usize>) -> usize {
-    assert!(node.width() <= FANOUT);
+    assert!(node.width() <= fanout());
     let Node::Branch(children) = node else { return 0 };
-    assert!(children.iter().all(|(_, child)| child.width() >= FANOUT / 2));
+    assert!(children.iter().all(|(_, child)| child.width() >= fanout() / 2));
     let heights: Vec<usize> = children.iter().map(|(_, child)| height(child)).collect();
     assert!(heights.iter().all(|other| *other == heights[0]));
     heights[0] + 1
@@ -20,15 +27,27 @@ fn height(node: &Node<usize>) -> usize {
 
 #[test]
 fn every_version_equals_a_standard_map() {
-    let keys: Vec<Key> = (0..KEYS).map(|number| Key::of(&[&format!("{number:03}")])).collect();
-    let steps = collection::vec((0..4_u8, collection::vec(0..KEYS, 0..90)), 1..7);
+    compare_with_standard_map(120);
+}
+
+#[test]
+fn every_version_equals_a_standard_map_at_the_fanout_of_the_product() {
+    TEST_FANOUT.set(FANOUT);
+    compare_with_standard_map(600);
+}
+
+fn compare_with_standard_map(key_count: usize) {
+    let max_height = Cell::new(0);
+    let keys: Vec<Key> = (0..key_count).map(|number| Key::of(&[&format!("{number:03}")])).collect();
+    let steps =
+        collection::vec((0..4_u8, collection::vec(0..key_count, 0..key_count * 3 / 4)), 1..7);
     let result = TestRunner::default().run(&steps, |mut steps| {
-        steps.push((3, (0..KEYS).collect()));
+        steps.push((3, (0..key_count).collect()));
         let mut map = KeyMap::default();
         let mut expected = BTreeMap::new();
         for (value, (action, numbers)) in steps.into_iter().enumerate() {
             let before = (map.clone(), expected.clone());
-            let entries = numbers.iter().map(|at| (keys[usize::from(*at)].clone(), value));
+            let entries = numbers.iter().map(|at| (keys[*at].clone(), value));
             match action {
                 0 => {
                     map.extend(entries.clone());
@@ -53,7 +72,7 @@ fn every_version_equals_a_standard_map() {
                     assert_eq!(map.remove(&key), expected.remove(&key));
                 }),
             }
-            height(&map.root);
+            max_height.set(max_height.get().max(height(&map.root)));
             assert_eq!(map.len(), expected.len());
             // A snapshot writes this length before the rows.
             let mut rest = map.iter();
@@ -68,6 +87,7 @@ fn every_version_equals_a_standard_map() {
         Ok(())
     });
     result.unwrap();
+    assert!(max_height.get() >= 2, "no branch was split");
 }
 
 #[test]
