@@ -15,6 +15,7 @@ mod inputs;
 mod inventory;
 mod options;
 mod process;
+mod promises;
 mod record;
 mod release;
 mod runner;
@@ -57,7 +58,7 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
     curl::require()?;
     match &options.mode {
         Mode::Release(release) => release::run(release, &options),
-        Mode::Quick | Mode::Default | Mode::Full => run_gate(&options),
+        _ => run_gate(&options),
     }
 }
 
@@ -66,11 +67,15 @@ fn run_gate(options: &Options) -> Result<(), String> {
     let is_filtered = options.filter.is_set();
     // A filter also selects slow tests.
     let has_budget = options.mode == Mode::Default && !is_filtered;
-    if options.mode != Mode::Default && !is_filtered {
+    if matches!(options.mode, Mode::Quick | Mode::Full) && !is_filtered {
         step::run_timed("tidy", tidy::run)?;
     }
     let is_partial = is_filtered || options.mode == Mode::Quick;
-    let scope = if has_budget { Scope::Product } else { Scope::Workspace };
+    let scope = match options.mode {
+        Mode::Default if has_budget => Scope::Product,
+        Mode::Promises => Scope::ProductAndSimulation,
+        _ => Scope::Workspace,
+    };
     let (runner, catalog) =
         if is_partial { Runner::build(scope)? } else { build_and_prepare(scope)? };
 
@@ -81,6 +86,9 @@ fn run_gate(options: &Options) -> Result<(), String> {
         tests.retain(|test| runner.lists.runs_by_default(test));
     } else if options.mode == Mode::Quick {
         tests = selection::narrow_to_quick(tests, &tidy::files::list_edited(&root())?, &runner);
+    } else if options.mode == Mode::Promises {
+        let promises = promises::find(&catalog, &tidy::files::read_all(&root())?)?;
+        tests.retain(|test| promises.contains(&test.id()) && !runner.lists.runs_by_default(test));
     }
     let omitted = in_gate - tests.len();
 
@@ -116,7 +124,9 @@ fn build_and_prepare(scope: Scope) -> Result<(Runner, Vec<Test>), String> {
         prepare_shared_programs()?;
         check_tool_available(browser::prepare())?;
         match scope {
-            Scope::Product => check_tool_available(clients::build_dataplane()),
+            Scope::Product | Scope::ProductAndSimulation => {
+                check_tool_available(clients::build_dataplane())
+            }
             Scope::Workspace => check_tool_available(clients::prepare()),
         }
     };

@@ -43,6 +43,9 @@ Usage: cargo xtask <command>
                Run the fast tests and an end-to-end test of each feature, except those that passed
                before with the same binaries and files. NAME is a part of a test's name, and also
                selects slow tests. --rerun, or CI=true, ignores earlier passes
+  test --promises
+               Run what CI adds to that: the crates' slow tests, those that the guarantees and the
+               threat model cite, and a few seeds of the simulation
   test --full [--update-slow]
                Also run tidy, the slow tests and the tests of the development tools.
                --update-slow rewrites the list of slow tests from the measured times

@@ -53,7 +53,7 @@ impl<'a> Lists<'a> {
         })
     }
 
-    /// Returns `false` for a test of the gate that only `--full` runs.
+    /// Returns `false` for a test of the gate that needs `--promises` or `--full`.
     pub(super) fn runs_by_default(&self, test: &Test) -> bool {
         let is_slow = test.suite.is_tool() || self.slow_seconds(test).is_some();
         !is_slow || self.essential.contains(&*test.id()) || self.is_quick(test)

@@ -10,20 +10,27 @@ use crate::step;
 
 /// The development tools, each in a directory of its name. All their tests count as slow, because
 /// the default run would spend more time compiling them than running them.
-const TOOLS: [&str; 5] = ["bench", "chaos", "fuzz", "sim", "xtask"];
+const TOOLS: [&str; 5] = ["bench", "chaos", "fuzz", SIMULATION, "xtask"];
+pub(super) const SIMULATION: &str = "sim";
 
 /// The packages of a build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     /// All except the development tools.
     Product,
+    ProductAndSimulation,
     Workspace,
 }
 
 impl Scope {
     /// Returns `true` if the build includes the file or directory at `path` in the repository.
     pub(super) fn includes(self, path: &str) -> bool {
-        self == Self::Workspace || !path.split('/').next().is_some_and(|dir| TOOLS.contains(&dir))
+        let dir = path.split('/').next().unwrap_or(path);
+        match self {
+            Self::Product => !TOOLS.contains(&dir),
+            Self::ProductAndSimulation => dir == SIMULATION || !TOOLS.contains(&dir),
+            Self::Workspace => true,
+        }
     }
 }
 
@@ -72,9 +79,8 @@ impl Artifacts {
 /// Builds all targets in `scope` with one set of features.
 pub(super) fn run(root: &Path, scope: Scope) -> Result<Artifacts, String> {
     let mut cargo = step::cargo_command(&["build", "--workspace", "--all-targets", "--locked"]);
-    if scope == Scope::Product {
-        cargo.args(TOOLS.map(|tool| format!("--exclude={tool}")));
-    }
+    let excluded = TOOLS.iter().filter(|tool| !scope.includes(tool));
+    cargo.args(excluded.map(|tool| format!("--exclude={tool}")));
     cargo.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
     let output = cargo.output().map_err(|e| format!("build: cannot start cargo: {e}"))?;
     if !output.status.success() {

@@ -6,12 +6,14 @@ use super::selection::Filter;
 use super::tier::Part;
 use crate::arguments;
 
-const USAGE: &str = "cargo xtask test [--quick | --full [--update-slow] | --upgrade | --ecosystem \
+const USAGE: &str = "cargo xtask test [--quick | --promises \
+                     | --full [--update-slow] | --upgrade | --ecosystem \
                      | --release [--part=NAME,…] [--debug | --binary=PATH]] [--failed] [--rerun] \
                      [--jobs=N] [NAME …]";
 
-const SWITCHES: [&str; 9] = [
+const SWITCHES: [&str; 10] = [
     "--quick",
+    "--promises",
     "--full",
     "--update-slow",
     "--release",
@@ -38,6 +40,8 @@ pub(super) struct Options {
 pub(super) enum Mode {
     Quick,
     Default,
+    /// The tests that CI adds to the default run.
+    Promises,
     Full,
     Release(Release),
 }
@@ -68,9 +72,10 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
     for (name, value) in arguments::parse(&flags, &SWITCHES, USAGE)? {
         let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
-            ("--quick" | "--full" | "--release" | "--upgrade" | "--ecosystem", None)
-                if mode.is_none() =>
-            {
+            (
+                "--quick" | "--promises" | "--full" | "--release" | "--upgrade" | "--ecosystem",
+                None,
+            ) if mode.is_none() => {
                 mode = Some(name);
             }
             ("--part", Some(list)) if parts.is_none() => parts = Some(parse_parts(list)?),
@@ -90,8 +95,10 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
     if mode != Some("--release") && (parts.is_some() || subject.is_some()) {
         return Err("--part, --debug and --binary need --release".to_owned());
     }
-    if mode == Some("--quick") && options.filter.is_set() {
-        return Err("--quick chooses its own tests; omit it to run named or failed ones".to_owned());
+    if let Some(flag @ ("--quick" | "--promises")) = mode
+        && options.filter.is_set()
+    {
+        return Err(format!("{flag} chooses its own tests; omit it to run named or failed ones"));
     }
     // A test's time depends on the tests that run beside it.
     let is_plain_full =
@@ -105,6 +112,7 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
     options.mode = match mode {
         None => Mode::Default,
         Some("--quick") => Mode::Quick,
+        Some("--promises") => Mode::Promises,
         Some("--full") => Mode::Full,
         Some("--upgrade") => unoptimized(Part::Upgrade, Vec::new()),
         Some("--ecosystem") => unoptimized(Part::Ecosystem, vec![Part::ConsulVault, Part::Chart]),
@@ -162,6 +170,7 @@ mod tests {
         for line in [
             "--quick --release",
             "--quick name",
+            "--promises --failed",
             "--full --quick",
             "--update-slow",
             "--full --update-slow name",
