@@ -16,6 +16,7 @@ mod inventory;
 mod options;
 mod process;
 mod promises;
+mod properties;
 mod record;
 mod release;
 mod runner;
@@ -70,9 +71,10 @@ fn run_gate(options: &Options) -> Result<(), String> {
     if matches!(options.mode, Mode::Quick | Mode::Full) && !is_filtered {
         step::run_timed("tidy", tidy::run)?;
     }
-    let is_partial = is_filtered || options.mode == Mode::Quick;
+    let is_partial = is_filtered || matches!(options.mode, Mode::Quick | Mode::Properties);
     let scope = match options.mode {
         Mode::Default if has_budget => Scope::Product,
+        Mode::Properties => Scope::Product,
         Mode::Promises => Scope::ProductAndSimulation,
         _ => Scope::Workspace,
     };
@@ -89,10 +91,18 @@ fn run_gate(options: &Options) -> Result<(), String> {
     } else if options.mode == Mode::Promises {
         let promises = promises::find(&catalog, &tidy::files::read_all(&root())?)?;
         tests.retain(|test| promises.contains(&test.id()) && !runner.lists.runs_by_default(test));
+    } else if options.mode == Mode::Properties && !is_filtered {
+        tests = properties::narrow(tests, &tidy::files::read_all(&root())?);
     }
     let omitted = in_gate - tests.len();
 
-    let settings = Settings::new(options);
+    let mut settings = Settings::new(options);
+    let mut retry = "cargo xtask test --failed".to_owned();
+    if options.mode == Mode::Properties {
+        let seed = properties::choose_seed()?;
+        settings.set_seed(seed);
+        retry = format!("{}={seed} {retry}", properties::SEED_ENV);
+    }
     if is_partial && tests.iter().any(|test| test.is_end_to_end() && runner.is_due(test, &settings))
     {
         step::run_timed("programs", prepare_shared_programs)?;
@@ -113,7 +123,7 @@ fn run_gate(options: &Options) -> Result<(), String> {
     if !is_filtered {
         print_tests_not_run(&catalog, omitted);
     }
-    summary.verdict("cargo xtask test --failed")?;
+    summary.verdict(&retry)?;
     println!("Finished in {}.", step::format_duration(start.elapsed()));
     Ok(())
 }

@@ -46,6 +46,8 @@ Usage: cargo xtask <command>
   test --promises
                Run what CI adds to that: the crates' slow tests, those that the guarantees and the
                threat model cite, and a few seeds of the simulation
+  test --properties [NAME …]
+               Run the property tests with a seed that is new for each commit, or PROPTEST_RNG_SEED
   test --full [--update-slow]
                Also run tidy, the slow tests and the tests of the development tools.
                --update-slow rewrites the list of slow tests from the measured times

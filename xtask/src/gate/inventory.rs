@@ -81,7 +81,7 @@ fn find_missing_tests<'a>(
 }
 
 /// Yields the names of functions with a test attribute, except macro-generated names (`fn $name`).
-fn declared_test_names(code: &str) -> impl Iterator<Item = &str> {
+pub(super) fn declared_test_names(code: &str) -> impl Iterator<Item = &str> {
     find_test_attributes(code).filter_map(|index| {
         let (_, signature) = code[index..].split_once("fn ")?;
         let name = signature.split(|c: char| c != '_' && !c.is_alphanumeric()).next()?;

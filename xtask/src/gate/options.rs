@@ -6,14 +6,15 @@ use super::selection::Filter;
 use super::tier::Part;
 use crate::arguments;
 
-const USAGE: &str = "cargo xtask test [--quick | --promises \
+const USAGE: &str = "cargo xtask test [--quick | --promises | --properties \
                      | --full [--update-slow] | --upgrade | --ecosystem \
                      | --release [--part=NAME,…] [--debug | --binary=PATH]] [--failed] [--rerun] \
                      [--jobs=N] [NAME …]";
 
-const SWITCHES: [&str; 10] = [
+const SWITCHES: [&str; 11] = [
     "--quick",
     "--promises",
+    "--properties",
     "--full",
     "--update-slow",
     "--release",
@@ -42,6 +43,8 @@ pub(super) enum Mode {
     Default,
     /// The tests that CI adds to the default run.
     Promises,
+    /// The property tests, with a new seed.
+    Properties,
     Full,
     Release(Release),
 }
@@ -73,7 +76,8 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
         let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
             (
-                "--quick" | "--promises" | "--full" | "--release" | "--upgrade" | "--ecosystem",
+                "--quick" | "--promises" | "--properties" | "--full" | "--release" | "--upgrade"
+                | "--ecosystem",
                 None,
             ) if mode.is_none() => {
                 mode = Some(name);
@@ -113,6 +117,7 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
         None => Mode::Default,
         Some("--quick") => Mode::Quick,
         Some("--promises") => Mode::Promises,
+        Some("--properties") => Mode::Properties,
         Some("--full") => Mode::Full,
         Some("--upgrade") => unoptimized(Part::Upgrade, Vec::new()),
         Some("--ecosystem") => unoptimized(Part::Ecosystem, vec![Part::ConsulVault, Part::Chart]),

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use product_tests::binary;
+use product_tests::{binary, project};
 
 use super::build::Scope;
 use super::options::{Options, Release, Subject};
 use super::runner::Runner;
 use super::summary::Summary;
-use super::tier::Part;
-use super::{digest, selection};
-use crate::{lint, step};
+use super::tier::{Part, Tier};
+use super::{digest, properties, selection};
+use crate::{lint, step, tidy};
 use report::{Checkout, Row};
 
 /// The build under test.
@@ -40,10 +40,14 @@ pub(super) fn run(release: &Release, options: &Options) -> Result<(), String> {
     }
     let checkout = Checkout::read();
     let (runner, catalog) = Runner::build(Scope::Workspace)?;
+    let sources = tidy::files::read_all(&project::root())?;
+    let of_tier = |tier| selection::select(&catalog, tier, &options.filter, &runner);
     let select = |part: Part| {
-        let tests =
-            part.tier().map(|tier| selection::select(&catalog, tier, &options.filter, &runner));
-        (part, tests.unwrap_or_default())
+        let mut tests = part.tier().map(of_tier).unwrap_or_default();
+        if part == Part::Seeds {
+            tests.extend(properties::narrow(of_tier(Tier::Gate), &sources));
+        }
+        (part, tests)
     };
     let mut plan: Vec<_> = parts.into_iter().map(select).collect();
     plan.retain(|(_, tests)| !options.filter.is_set() || !tests.is_empty());

@@ -22,6 +22,7 @@ use super::catalog::{self, DOC_EXAMPLES, Test};
 use super::digest::{self, DigestCache};
 use super::inputs::{self, Inputs, Variables};
 use super::options::Options;
+use super::properties::SEED_ENV;
 use super::record::{self, Record, Status};
 use super::summary::{Outcome, Summary};
 use super::{disk, inventory, process, selection};
@@ -37,9 +38,6 @@ const SUITE_TIMEOUT: Duration = Duration::from_mins(45);
 /// agents and proxies wait so long for a core that their own timeouts fail the tests.
 const JOBS_PER_CORE: usize = 3;
 const MAX_JOBS: usize = 24;
-
-/// Fixed unless the caller sets it, so that a commit gets the same inputs on every machine.
-const PROPTEST_SEED_ENV: &str = "PROPTEST_RNG_SEED";
 
 /// The conditions under which a group of tests runs.
 #[derive(Debug, Clone)]
@@ -62,6 +60,10 @@ impl Settings {
             rerun: options.rerun || step::is_ci() || !options.filter.names.is_empty(),
             may_skip: !step::is_ci(),
         }
+    }
+
+    pub(super) fn set_seed(&mut self, seed: u64) {
+        self.variables.insert(SEED_ENV, seed.to_string().into());
     }
 }
 
@@ -175,10 +177,17 @@ impl Runner {
         let is_current = |record: Record| {
             let mut inputs = record.inputs.iter();
             record.status == Status::Passed
-                && self.builds.get(&test.suite.name) == Some(&record.build)
+                && record.build == self.build_digest(test, settings)
                 && inputs.all(|(input, digest)| self.inputs.digest(input, &variables) == *digest)
         };
         settings.rerun || !self.last_record(test).is_some_and(is_current)
+    }
+
+    /// Includes a seed that the runner chose, because a pass holds only for its own seed.
+    fn build_digest(&self, test: &Test, settings: &Settings) -> String {
+        let mut build = self.builds.get(&test.suite.name).cloned().unwrap_or_default();
+        build.extend(settings.variables.get(SEED_ENV).map(|seed| format!(" {}", seed.display())));
+        build
     }
 
     /// Returns `true` if a file of the repository has changed since the test last read it.
@@ -222,8 +231,7 @@ impl Runner {
             ["json", "log"].map(|extension| record::file_path(&self.results, &id, extension));
         std::fs::create_dir_all(record_file.parent().unwrap_or(&self.results))?;
         // An interrupted test must not keep an earlier pass.
-        let mut record =
-            Record::started(self.builds.get(&test.suite.name).cloned().unwrap_or_default());
+        let mut record = Record::started(self.build_digest(test, settings));
         record.write(&record_file)?;
         let input_list = self.run_dir.join(digest::of_parts([&id]));
         let is_doc_test = test.name == DOC_EXAMPLES;
@@ -271,8 +279,9 @@ impl Runner {
         command.args(["--exact", &test.name, "--include-ignored", "--nocapture", "--color=never"]);
         // In an empty directory, a test cannot read a file without reporting it.
         command.current_dir(self.run_dir.join("empty")).env("CARGO_MANIFEST_DIR", package);
-        if std::env::var_os(PROPTEST_SEED_ENV).is_none() {
-            command.env(PROPTEST_SEED_ENV, "1");
+        // A fixed seed gives a commit the same inputs on every machine.
+        if std::env::var_os(SEED_ENV).is_none() {
+            command.env(SEED_ENV, "1");
         }
         command
     }

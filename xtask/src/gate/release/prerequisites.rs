@@ -13,7 +13,7 @@ use super::Candidate;
 use crate::gate::options::Options;
 use crate::gate::runner::{Runner, Settings};
 use crate::gate::tier::Part;
-use crate::gate::upgrade;
+use crate::gate::{properties, upgrade};
 use crate::package;
 
 /// Long enough for `cargo install` on one busy core.
@@ -108,6 +108,7 @@ pub(super) fn prepare(
             namespace::prepare()?;
             link::prepare()?;
         }
+        Part::Seeds => settings.set_seed(properties::choose_seed()?),
         Part::Instructions => namespace::prepare()?,
         Part::Package => {
             ecosystem::prepare_host_root()?;

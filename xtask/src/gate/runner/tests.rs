@@ -176,3 +176,14 @@ fn a_name_that_selects_nothing_is_an_error() {
         assert!(filter.require_matches(&tests, &catalog).unwrap_err().contains(advice), "{name}");
     }
 }
+
+#[test]
+fn pass_holds_only_for_its_seed() {
+    let repository = Repository::new("");
+    let (all, _) = repository.run(|_| {});
+    assert!(!all.is_empty());
+    assert_eq!(repository.run(|settings| settings.set_seed(2)).0, all);
+    assert!(repository.run(|settings| settings.set_seed(2)).0.is_empty());
+    assert_eq!(repository.run(|settings| settings.set_seed(3)).0, all);
+    assert_eq!(repository.run(|_| {}).0, all);
+}
