@@ -29,9 +29,8 @@ pub(super) type Rows = BTreeMap<String, Row>;
 
 /// Returns the highest count that noise explains.
 fn limit(row: &str, stored: u64) -> u64 {
-    // Timing decides the batches of a server behind a client agent, and the iterations of Raft's
-    // main loop for a single client's write.
-    let percent = if row.ends_with(": server") || row.ends_with(" x1") { 10 } else { 5 };
+    // The batches of a server behind a client agent depend on timing.
+    let percent = if row.ends_with(": server") { 10 } else { 5 };
     stored + MIN_ALLOWANCE.max(stored * percent / 100)
 }
 
@@ -124,7 +123,6 @@ mod tests {
         for (name, stored, limit) in [
             ("put", 100_000.0, 105_000.0),
             ("put: server", 100_000.0, 110_000.0),
-            ("put x1", 100_000.0, 110_000.0),
             ("request", 10_000.0, 12_000.0),
         ] {
             let mut baseline = Baseline::default();
