@@ -120,7 +120,7 @@ fn run_gate(options: &Options) -> Result<(), String> {
         update_slow_list(&runner, &catalog)?;
     }
     println!("\n{}{summary}", summary.details());
-    if !is_filtered {
+    if !is_filtered && !matches!(options.mode, Mode::Promises | Mode::Properties) {
         print_tests_not_run(&catalog, omitted);
     }
     summary.verdict(&retry)?;

@@ -227,8 +227,10 @@ impl Runner {
 
     fn run_test(&self, test: &Test, settings: &Settings) -> io::Result<Outcome> {
         let id = test.id();
+        // A release runs a property test with two seeds, and each failure needs its log.
+        let log = if settings.variables.contains_key(SEED_ENV) { "seeded.log" } else { "log" };
         let [record_file, log_file] =
-            ["json", "log"].map(|extension| record::file_path(&self.results, &id, extension));
+            ["json", log].map(|extension| record::file_path(&self.results, &id, extension));
         std::fs::create_dir_all(record_file.parent().unwrap_or(&self.results))?;
         // An interrupted test must not keep an earlier pass.
         let mut record = Record::started(self.build_digest(test, settings));
