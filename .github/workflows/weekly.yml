@@ -13,8 +13,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        task: [test --full, test --properties, verify]
+        command:
+          - cargo xtask test --full
+          - PROPTEST_RNG_SEED=$GITHUB_RUN_ID cargo xtask test --properties
+          - cargo xtask verify
     uses: ./.github/workflows/run.yml
     with:
-      command: cargo xtask ${{ matrix.task }}
+      command: ${{ matrix.command }}
       timeout-minutes: 120
