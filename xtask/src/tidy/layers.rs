@@ -7,12 +7,13 @@ use super::files::SourceFile;
 /// that it may list under `[dependencies]`.
 const LAYERS: &[(&str, &[&str])] = &[
     ("throttle", &[]),
+    ("wire-format", &[]),
     ("syntax", &[]),
     ("model", &["syntax"]),
     ("auth", &["syntax", "model"]),
     ("config", &["syntax", "model", "auth"]),
     ("wire", &[]),
-    ("state", &["syntax", "model", "auth"]),
+    ("state", &["wire-format", "syntax", "model", "auth"]),
     ("consul-format", &["syntax", "model", "state"]),
     ("peering", &["throttle", "syntax", "model", "wire", "state"]),
     ("mesh", &["syntax", "model", "auth", "state"]),
@@ -21,7 +22,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("xds", &["syntax", "model", "mesh"]),
     ("dns", &["model", "config", "state"]),
     ("ui", &["syntax", "model", "state", "mesh", "troubleshoot"]),
-    ("gossip", &["syntax", "model"]),
+    ("gossip", &["wire-format", "syntax", "model"]),
     ("log-lines", &["syntax"]),
     ("failures", &[]),
     ("durable-file", &[]),
@@ -153,6 +154,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "consul-rpc",
         &[
             "throttle",
+            "wire-format",
             "syntax",
             "model",
             "config",

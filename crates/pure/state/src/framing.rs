@@ -3,19 +3,15 @@
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 
+use rmp::Marker;
+use wire_format::msgpack::{Header, Source};
+
 /// Maximum size of one row of an archive, in bytes: twice the largest KV value.
 pub(crate) const MAX_ROW_BYTES: u64 = 64 << 20;
 
 /// Reader for a stream of msgpack values. Reading a value that exceeds a size or item limit fails
 /// with [`ErrorKind::FileTooLarge`].
 pub(crate) struct ValueReader<'r>(BufReader<Box<dyn Read + 'r>>);
-
-/// Payload that follows a value's header.
-enum Content {
-    Bytes(u64),
-    Items(u64),
-    Pairs(u64),
-}
 
 impl<'r> ValueReader<'r> {
     pub(crate) fn new(from: Box<dyn Read + 'r>) -> Self {
@@ -31,16 +27,16 @@ impl<'r> ValueReader<'r> {
 
     /// Enters a map and returns its number of pairs.
     pub(crate) fn enter_map(&mut self) -> io::Result<u64> {
-        match self.copy_header(&mut io::sink())?.0 {
-            Content::Pairs(count) => Ok(count),
+        match Header::read(&mut Tee { from: self, to: &mut io::sink(), size: &mut 0 })? {
+            Header::Map(count) => Ok(count.into()),
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }
 
     /// Enters an array and returns its number of items.
     pub(crate) fn enter_array(&mut self) -> io::Result<u64> {
-        match self.copy_header(&mut io::sink())?.0 {
-            Content::Items(count) => Ok(count),
+        match Header::read(&mut Tee { from: self, to: &mut io::sink(), size: &mut 0 })? {
+            Header::Array(count) => Ok(count.into()),
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }
@@ -63,15 +59,15 @@ impl<'r> ValueReader<'r> {
         let mut items = 1_u64;
         let mut size = 0_u64;
         while done < items {
-            let (content, header_size) = self.copy_header(to)?;
-            let (mut rest, nested) = match content {
-                Content::Bytes(length) => (length, 0),
-                Content::Items(count) => (0, count),
-                Content::Pairs(count) => (0, 2 * count),
+            let mut tee = Tee { from: self, to, size: &mut size };
+            let (mut rest, nested) = match Header::read(&mut tee)?.contents() {
+                Ok(contents) => contents,
+                // An extension value has one additional byte that holds its type.
+                Err(marker) => (u64::from(tee.extension_length(marker)?) + 1, 0),
             };
             done += 1;
             items = items.saturating_add(nested);
-            size = size.saturating_add(header_size + rest);
+            size = size.saturating_add(rest);
             if size > max_bytes || items > max_items {
                 return Err(ErrorKind::FileTooLarge.into());
             }
@@ -88,37 +84,36 @@ impl<'r> ValueReader<'r> {
         }
         Ok(())
     }
+}
 
-    /// Copies the header of the next value. Also returns the header's size in bytes.
-    fn copy_header(&mut self, to: &mut dyn Write) -> io::Result<(Content, u64)> {
-        let marker = self.read_byte()?.ok_or(ErrorKind::UnexpectedEof)?;
-        let width: usize = match marker {
-            0xc4 | 0xc7 | 0xd9 => 1,
-            0xc5 | 0xc8 | 0xda | 0xdc | 0xde => 2,
-            0xc6 | 0xc9 | 0xdb | 0xdd | 0xdf => 4,
-            _ => 0,
-        };
-        let mut header = [marker, 0, 0, 0, 0];
-        self.0.read_exact(&mut header[1..=width])?;
-        to.write_all(&header[..=width])?;
-        let length = header[1..=width].iter().fold(0, |all, byte| all << 8 | u64::from(*byte));
-        let content = match marker {
-            0x00..=0x7f | 0xc0 | 0xc2 | 0xc3 | 0xe0..=0xff => Content::Bytes(0),
-            0x80..=0x8f => Content::Pairs(u64::from(marker & 15)),
-            0x90..=0x9f => Content::Items(u64::from(marker & 15)),
-            0xa0..=0xbf => Content::Bytes(u64::from(marker & 31)),
-            0xc1 => return Err(ErrorKind::InvalidData.into()),
-            0xc4..=0xc6 | 0xd9..=0xdb => Content::Bytes(length),
-            // An extension value has one additional byte that holds its type.
-            0xc7..=0xc9 => Content::Bytes(length + 1),
-            0xd4..=0xd8 => Content::Bytes((1 << (marker - 0xd4)) + 1),
-            0xca => Content::Bytes(4),
-            0xcb => Content::Bytes(8),
-            0xcc..=0xd3 => Content::Bytes(1 << (marker & 3)),
-            0xdc | 0xdd => Content::Items(length),
-            0xde | 0xdf => Content::Pairs(length),
-        };
-        Ok((content, 1 + width as u64))
+/// A source that copies the bytes of a header, and adds their number to `size`.
+struct Tee<'a, 'r> {
+    from: &'a mut ValueReader<'r>,
+    to: &'a mut dyn Write,
+    size: &'a mut u64,
+}
+
+impl Tee<'_, '_> {
+    fn extension_length(&mut self, marker: Marker) -> io::Result<u32> {
+        Ok(match marker {
+            Marker::Reserved => return Err(ErrorKind::InvalidData.into()),
+            Marker::Ext8 => u8::from_be_bytes(self.take_array()?).into(),
+            Marker::Ext16 => u16::from_be_bytes(self.take_array()?).into(),
+            Marker::Ext32 => u32::from_be_bytes(self.take_array()?),
+            fixed => 1 << (fixed.to_u8() - Marker::FixExt1.to_u8()),
+        })
+    }
+}
+
+impl Source for Tee<'_, '_> {
+    type Error = io::Error;
+
+    #[inline]
+    fn take_array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        self.from.0.read_exact(&mut bytes)?;
+        *self.size += N as u64;
+        self.to.write_all(&bytes).map(|()| bytes)
     }
 }
 

@@ -6,24 +6,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use wire_format::msgpack::Header;
+
 use super::error::DecodeError::{self, Malformed, TooLarge, Truncated};
 
 const NIL: u8 = 0xc0;
 /// Maximum number of fields in a structure.
 const MAX_FIELDS: u32 = 32;
-
-/// A scalar, or the header of a container.
-#[derive(Clone, Copy, Debug)]
-enum Token<'a> {
-    Nil,
-    Bool(bool),
-    Unsigned(u64),
-    Negative,
-    Float(f64),
-    Raw(&'a [u8]),
-    Array(u32),
-    Map(u32),
-}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a>(&'a [u8]);
@@ -48,43 +37,20 @@ impl<'a> Reader<'a> {
         Ok(self.take(width)?.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)))
     }
 
-    fn token(&mut self) -> Result<Token<'a>, DecodeError> {
-        let marker = self.big_endian(1)? as u8;
-        let mut raw = |width| {
-            let len = self.big_endian(width)?;
-            self.take(len as usize).map(Token::Raw)
-        };
-        Ok(match marker {
-            0x00..=0x7f => Token::Unsigned(marker.into()),
-            0x80..=0x8f => Token::Map((marker & 0x0f).into()),
-            0x90..=0x9f => Token::Array((marker & 0x0f).into()),
-            0xa0..=0xbf => Token::Raw(self.take((marker & 0x1f).into())?),
-            NIL => Token::Nil,
-            0xc2 | 0xc3 => Token::Bool(marker == 0xc3),
-            0xc4..=0xc6 => raw(1 << (marker - 0xc4))?,
-            0xd9..=0xdb => raw(1 << (marker - 0xd9))?,
-            0xca => Token::Float(f32::from_bits(self.big_endian(4)? as u32).into()),
-            0xcb => Token::Float(f64::from_bits(self.big_endian(8)?)),
-            0xcc..=0xcf => Token::Unsigned(self.big_endian(1 << (marker - 0xcc))?),
-            0xd0..=0xd3 => {
-                let width = 1 << (marker - 0xd0);
-                let value = self.big_endian(width)?;
-                if value >> (8 * width - 1) == 0 { Token::Unsigned(value) } else { Token::Negative }
-            }
-            0xdc | 0xdd => Token::Array(self.big_endian(2 << (marker - 0xdc))? as u32),
-            0xde | 0xdf => Token::Map(self.big_endian(2 << (marker - 0xde))? as u32),
-            0xe0..=0xff => Token::Negative,
-            _ => return Err(Malformed),
+    /// Reads a header, and the content of a raw value. Only negative integers are signed.
+    fn token(&mut self) -> Result<(Header, &'a [u8]), DecodeError> {
+        Ok(match Header::read(&mut self.0).map_err(|_| Truncated)? {
+            Header::Str(len) | Header::Bytes(len) => (Header::Bytes(len), self.take(len as usize)?),
+            Header::Signed(value @ 0..) => (Header::Unsigned(value as u64), &[]),
+            header => (header, &[]),
         })
     }
 
     /// Skips one token, and returns the number of values that it contains.
     pub(crate) fn skip_token(&mut self) -> Result<u64, DecodeError> {
-        Ok(match self.token()? {
-            Token::Array(len) => len.into(),
-            Token::Map(len) => 2 * u64::from(len),
-            _ => 0,
-        })
+        let header = Header::read(&mut self.0).map_err(|_| Truncated)?;
+        let (len, values) = header.contents().map_err(|_| Malformed)?;
+        self.take(len as usize).map(|_| values)
     }
 
     /// Skips one value, and returns a reader for it.
@@ -99,8 +65,7 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         match self.token()? {
-            Token::Nil => Ok(&[]),
-            Token::Raw(bytes) => Ok(bytes),
+            (Header::Nil | Header::Bytes(_), bytes) => Ok(bytes),
             _ => Err(Malformed),
         }
     }
@@ -110,20 +75,21 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn number<T: TryFrom<u64>>(&mut self) -> Result<T, DecodeError> {
-        let value = match self.token()? {
-            Token::Nil => 0,
-            Token::Bool(value) => value.into(),
-            Token::Unsigned(value) => value,
+        let value = match self.token()?.0 {
+            Header::Nil => 0,
+            Header::Bool(value) => value.into(),
+            Header::Unsigned(value) => value,
             _ => return Err(Malformed),
         };
         T::try_from(value).map_err(|_| Malformed)
     }
 
     pub(crate) fn float(&mut self) -> Result<f64, DecodeError> {
-        match self.token()? {
-            Token::Nil => Ok(0.0),
-            Token::Float(value) => Ok(value),
-            Token::Unsigned(value) => Ok(value as f64),
+        match self.token()?.0 {
+            Header::Nil => Ok(0.0),
+            Header::F32(value) => Ok(value.into()),
+            Header::F64(value) => Ok(value),
+            Header::Unsigned(value) => Ok(value as f64),
             _ => Err(Malformed),
         }
     }
@@ -134,10 +100,10 @@ impl<'a> Reader<'a> {
         max: usize,
         mut item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
-        match self.token()? {
-            Token::Nil => Ok(Vec::new()),
-            Token::Array(len) if len as usize > max => Err(TooLarge),
-            Token::Array(len) => (0..len).map(|_| item(self)).collect(),
+        match self.token()?.0 {
+            Header::Nil => Ok(Vec::new()),
+            Header::Array(len) if len as usize > max => Err(TooLarge),
+            Header::Array(len) => (0..len).map(|_| item(self)).collect(),
             _ => Err(Malformed),
         }
     }
@@ -148,10 +114,10 @@ impl<'a> Reader<'a> {
         max: usize,
         mut value: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<(&'a str, T)>, DecodeError> {
-        match self.token()? {
-            Token::Nil => Ok(Vec::new()),
-            Token::Map(len) if len as usize > max => Err(TooLarge),
-            Token::Map(len) => (0..len).map(|_| Ok((self.text()?, value(self)?))).collect(),
+        match self.token()?.0 {
+            Header::Nil => Ok(Vec::new()),
+            Header::Map(len) if len as usize > max => Err(TooLarge),
+            Header::Map(len) => (0..len).map(|_| Ok((self.text()?, value(self)?))).collect(),
             _ => Err(Malformed),
         }
     }

@@ -8,6 +8,7 @@ use model::{
     free_form::{RESERVED_KEY, Unstorable},
 };
 use serde_json::{Map, Number, json};
+use wire_format::msgpack::Header;
 
 /// The input is not valid msgpack or protobuf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,46 +67,19 @@ impl<'b> Value<'b> {
         if depth == 0 {
             return Err(InvalidEncoding);
         }
-        let [head] = *take(input, 1)? else { return Err(InvalidEncoding) };
-        let bytes = |input: &mut &'b [u8], length| take(input, length).map(Self::Bytes);
-        Ok(match head {
-            0x00..=0x7f => Self::Number(head.into()),
-            0x80..=0x8f => Self::read_map(input, usize::from(head & 15), depth, budget)?,
-            0x90..=0x9f => Self::read_list(input, usize::from(head & 15), depth, budget)?,
-            0xa0..=0xbf => bytes(input, usize::from(head & 31))?,
-            0xc0 => Self::Nil,
-            0xc2 | 0xc3 => Self::Bool(head == 0xc3),
-            0xc4 | 0xd9 => {
-                let length = length(input, 1)?;
-                bytes(input, length)?
+        Ok(match Header::read(input).map_err(|_| InvalidEncoding)? {
+            Header::Nil => Self::Nil,
+            Header::Bool(flag) => Self::Bool(flag),
+            Header::Unsigned(number) => Self::Number(number.into()),
+            Header::Signed(number) => Self::Number(number.into()),
+            Header::F32(number) => Self::Float(number.into()),
+            Header::F64(number) => Self::Float(number),
+            Header::Str(length) | Header::Bytes(length) => {
+                Self::Bytes(input.split_off(..length as usize).ok_or(InvalidEncoding)?)
             }
-            0xc5 | 0xda => {
-                let length = length(input, 2)?;
-                bytes(input, length)?
-            }
-            0xc6 | 0xdb => {
-                let length = length(input, 4)?;
-                bytes(input, length)?
-            }
-            0xca => Self::Float(f32::from_bits(read_unsigned(input, 4)? as u32).into()),
-            0xcb => Self::Float(f64::from_bits(read_unsigned(input, 8)?)),
-            0xcc..=0xcf => Self::Number(read_unsigned(input, 1 << (head - 0xcc))?.into()),
-            0xd0..=0xd3 => {
-                let size = 1 << (head - 0xd0);
-                let unused = 64 - 8 * size as u32;
-                // Sign-extend from the highest bit.
-                Self::Number(((read_unsigned(input, size)? << unused) as i64 >> unused).into())
-            }
-            0xdc | 0xdd => {
-                let length = length(input, if head == 0xdc { 2 } else { 4 })?;
-                Self::read_list(input, length, depth, budget)?
-            }
-            0xde | 0xdf => {
-                let length = length(input, if head == 0xde { 2 } else { 4 })?;
-                Self::read_map(input, length, depth, budget)?
-            }
-            0xe0..=0xff => Self::Number((head as i8).into()),
-            _ => return Err(InvalidEncoding),
+            Header::Array(length) => Self::read_list(input, length as usize, depth, budget)?,
+            Header::Map(length) => Self::read_map(input, length as usize, depth, budget)?,
+            Header::Other(_) => return Err(InvalidEncoding),
         })
     }
 
@@ -321,20 +295,6 @@ fn parse_go_time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
     Some(unix_seconds.and_then(|unix_seconds| {
         unix_seconds.checked_mul(1_000_000_000)?.checked_add(nanos.into()).map(model::Timestamp)
     }))
-}
-
-fn take<'b>(input: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidEncoding> {
-    let (taken, rest) = input.split_at_checked(length).ok_or(InvalidEncoding)?;
-    *input = rest;
-    Ok(taken)
-}
-
-fn read_unsigned(input: &mut &[u8], size: usize) -> Result<u64, InvalidEncoding> {
-    Ok(take(input, size)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
-}
-
-fn length(input: &mut &[u8], size: usize) -> Result<usize, InvalidEncoding> {
-    read_unsigned(input, size)?.try_into().map_err(|_| InvalidEncoding)
 }
 
 #[cfg(test)]

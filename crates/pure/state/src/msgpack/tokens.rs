@@ -5,6 +5,7 @@ use std::io::{self, Read};
 
 use rmp::Marker;
 use rmp_serde::decode::Error;
+use wire_format::msgpack::{Header, Source};
 
 /// Minimum number of bytes that are requested from a stream at a time.
 const MIN_READ_BYTES: usize = 256 << 10;
@@ -66,70 +67,20 @@ impl<'a> Tokens<'a> {
     }
 
     pub(super) fn next(&mut self) -> Result<Token<'_>, Error> {
-        let [byte] = self.take_array()?;
-        Ok(match Marker::from_u8(byte) {
-            Marker::Null => Token::Nil,
-            Marker::True => Token::Bool(true),
-            Marker::False => Token::Bool(false),
-            Marker::FixPos(number) => Token::Unsigned(number.into()),
-            Marker::FixNeg(number) => Token::Signed(number.into()),
-            Marker::U8 => Token::Unsigned(self.u8()?.into()),
-            Marker::U16 => Token::Unsigned(self.u16()?.into()),
-            Marker::U32 => Token::Unsigned(self.u32()?.into()),
-            Marker::U64 => Token::Unsigned(u64::from_be_bytes(self.take_array()?)),
-            Marker::I8 => Token::Signed(i8::from_be_bytes(self.take_array()?).into()),
-            Marker::I16 => Token::Signed(i16::from_be_bytes(self.take_array()?).into()),
-            Marker::I32 => Token::Signed(i32::from_be_bytes(self.take_array()?).into()),
-            Marker::I64 => Token::Signed(i64::from_be_bytes(self.take_array()?)),
-            Marker::F32 => Token::F32(f32::from_be_bytes(self.take_array()?)),
-            Marker::F64 => Token::F64(f64::from_be_bytes(self.take_array()?)),
-            Marker::FixStr(length) => self.str(|_| Ok(length.into()))?,
-            Marker::Str8 => self.str(Self::u8)?,
-            Marker::Str16 => self.str(Self::u16)?,
-            Marker::Str32 => self.str(Self::u32)?,
-            Marker::Bin8 => Token::Bytes(self.payload(Self::u8)?),
-            Marker::Bin16 => Token::Bytes(self.payload(Self::u16)?),
-            Marker::Bin32 => Token::Bytes(self.payload(Self::u32)?),
-            Marker::FixArray(length) => Token::Array(length.into()),
-            Marker::Array16 => Token::Array(self.u16()?),
-            Marker::Array32 => Token::Array(self.u32()?),
-            Marker::FixMap(length) => Token::Map(length.into()),
-            Marker::Map16 => Token::Map(self.u16()?),
-            Marker::Map32 => Token::Map(self.u32()?),
+        Ok(match Header::read(self)? {
+            Header::Nil => Token::Nil,
+            Header::Bool(flag) => Token::Bool(flag),
+            Header::Unsigned(number) => Token::Unsigned(number),
+            Header::Signed(number) => Token::Signed(number),
+            Header::F32(number) => Token::F32(number),
+            Header::F64(number) => Token::F64(number),
+            Header::Str(length) => Token::Str(str::from_utf8(self.take(length as usize)?)?),
+            Header::Bytes(length) => Token::Bytes(self.take(length as usize)?),
+            Header::Array(length) => Token::Array(length),
+            Header::Map(length) => Token::Map(length),
             // Reject msgpack extension types, because no Proconsul release writes them.
-            other => return Err(Error::TypeMismatch(other)),
+            Header::Other(marker) => return Err(Error::TypeMismatch(marker)),
         })
-    }
-
-    fn u8(&mut self) -> Result<u32, Error> {
-        Ok(u8::from_be_bytes(self.take_array()?).into())
-    }
-
-    fn u16(&mut self) -> Result<u32, Error> {
-        Ok(u16::from_be_bytes(self.take_array()?).into())
-    }
-
-    fn u32(&mut self) -> Result<u32, Error> {
-        Ok(u32::from_be_bytes(self.take_array()?))
-    }
-
-    fn str(
-        &mut self,
-        length: impl FnOnce(&mut Self) -> Result<u32, Error>,
-    ) -> Result<Token<'_>, Error> {
-        str::from_utf8(self.payload(length)?).map(Token::Str).map_err(Error::Utf8Error)
-    }
-
-    fn payload(
-        &mut self,
-        length: impl FnOnce(&mut Self) -> Result<u32, Error>,
-    ) -> Result<&[u8], Error> {
-        let length = length(self)?;
-        self.take(length as usize)
-    }
-
-    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        self.take(N)?.try_into().map_err(|_| truncated_error())
     }
 
     fn take(&mut self, length: usize) -> Result<&[u8], Error> {
@@ -151,6 +102,14 @@ impl<'a> Tokens<'a> {
         let missing = length.max(MIN_READ_BYTES) - window.len();
         stream.take(missing as u64).read_to_end(window).map_err(Error::InvalidDataRead)?;
         if window.len() < length { Err(truncated_error()) } else { Ok(()) }
+    }
+}
+
+impl Source for Tokens<'_> {
+    type Error = Error;
+
+    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        self.take(N)?.try_into().map_err(|_| truncated_error())
     }
 }
 

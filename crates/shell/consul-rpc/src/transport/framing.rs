@@ -2,8 +2,8 @@
 
 use std::io;
 
-use rmp::Marker;
 use rpc::MAX_REQUEST_BYTES;
+use wire_format::msgpack::Header;
 
 use crate::dispatch::MAX_REQUEST_ITEMS;
 
@@ -46,36 +46,14 @@ impl Scanner {
     /// with that of the previous call.
     pub(crate) fn scan(&mut self, input: &[u8]) -> io::Result<Option<usize>> {
         while self.scanned < self.announced {
-            let Some([marker, rest @ ..]) = input.get(self.offset..) else { return Ok(None) };
-            // `width` is the size of the marker's length field, and `fixed` the length if there is
-            // no such field. `values` is the number of nested values per unit of length, or 0 if
-            // the length counts bytes.
-            let (width, fixed, values) = match Marker::from_u8(*marker) {
-                Marker::FixPos(_) | Marker::FixNeg(_) => (0, 0, 0),
-                Marker::Null | Marker::True | Marker::False => (0, 0, 0),
-                Marker::U8 | Marker::I8 => (0, 1, 0),
-                Marker::U16 | Marker::I16 => (0, 2, 0),
-                Marker::U32 | Marker::I32 | Marker::F32 => (0, 4, 0),
-                Marker::U64 | Marker::I64 | Marker::F64 => (0, 8, 0),
-                Marker::FixStr(length) => (0, length, 0),
-                Marker::Str8 | Marker::Bin8 => (1, 0, 0),
-                Marker::Str16 | Marker::Bin16 => (2, 0, 0),
-                Marker::Str32 | Marker::Bin32 => (4, 0, 0),
-                Marker::FixArray(length) => (0, length, 1),
-                Marker::Array16 => (2, 0, 1),
-                Marker::Array32 => (4, 0, 1),
-                Marker::FixMap(length) => (0, length, 2),
-                Marker::Map16 => (2, 0, 2),
-                Marker::Map32 => (4, 0, 2),
-                _ => return Err(io::Error::other("the request is not Consul's msgpack")),
+            let Some(mut rest) = input.get(self.offset..) else { return Ok(None) };
+            let Ok(header) = Header::read(&mut rest) else { return Ok(None) };
+            let Ok((bytes, values)) = header.contents() else {
+                return Err(io::Error::other("the request is not Consul's msgpack"));
             };
-            let Some(field) = rest.get(..width) else { return Ok(None) };
-            let length =
-                field.iter().fold(usize::from(fixed), |sum, it| sum << 8 | usize::from(*it));
             self.scanned += 1;
-            self.announced = self.announced.saturating_add(length.saturating_mul(values));
-            let payload = if values == 0 { length } else { 0 };
-            self.offset = (self.offset + 1 + width).saturating_add(payload);
+            self.announced = self.announced.saturating_add(values.try_into().unwrap_or(usize::MAX));
+            self.offset = (input.len() - rest.len()).saturating_add(bytes as usize);
             if self.offset > MAX_REQUEST_BYTES || self.announced > MAX_REQUEST_ITEMS {
                 return Err(io::Error::other(format!(
                     "the request exceeds {MAX_REQUEST_BYTES} bytes or {MAX_REQUEST_ITEMS} values"
