@@ -4,3 +4,4 @@
 //! each value and the release profile has no LTO.
 
 pub mod msgpack;
+pub mod protobuf;

@@ -5,16 +5,25 @@
 //! memory.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
-
-/// Error for input that is not a valid protobuf message, for example because a field is truncated
-/// or has a deprecated or unknown wire type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
+use wire_format::protobuf::Field;
+pub use wire_format::protobuf::Malformed;
 
 /// Iterates over the length-delimited fields (bytes, strings and messages), yielding their number
 /// and content. Numeric fields are skipped. Iteration ends after the first error.
-pub fn fields(message: &[u8]) -> Fields<'_> {
-    Fields { rest: message }
+pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<(u32, &[u8]), Malformed>> + Clone {
+    std::iter::from_fn(move || {
+        while !message.is_empty() {
+            match Field::read(&mut message) {
+                Ok((number, Field::Bytes(content))) => return Some(Ok((number, content))),
+                Ok(_) => {}
+                Err(error) => {
+                    message = &[];
+                    return Some(Err(error));
+                }
+            }
+        }
+        None
+    })
 }
 
 /// Appends a length-delimited field with already encoded `content`.
@@ -22,83 +31,6 @@ pub fn put_field(message: &mut Vec<u8>, number: u32, content: &[u8]) {
     encode_key(number, WireType::LengthDelimited, message);
     encode_varint(content.len() as u64, message);
     message.extend_from_slice(content);
-}
-
-/// Iterator returned by [`fields`].
-#[derive(Clone, Debug)]
-pub struct Fields<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = Result<(u32, &'a [u8]), Malformed>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        while !self.rest.is_empty() {
-            match self.field() {
-                Some((number, Some(content))) => return Some(Ok((number, content))),
-                Some((_, None)) => {}
-                None => {
-                    self.rest = &[];
-                    return Some(Err(Malformed));
-                }
-            }
-        }
-        None
-    }
-}
-
-impl<'a> Fields<'a> {
-    /// Reads the next field and returns its number and, if it is length-delimited, its content.
-    /// Returns `None` if the field is malformed.
-    fn field(&mut self) -> Option<(u32, Option<&'a [u8]>)> {
-        let key = u32::try_from(self.varint()?).ok()?;
-        let number = key >> 3;
-        let content = match key & 7 {
-            0 => {
-                self.varint()?;
-                None
-            }
-            1 => {
-                self.take(8)?;
-                None
-            }
-            2 => {
-                let length = usize::try_from(self.varint()?).ok()?;
-                Some(self.take(length)?)
-            }
-            5 => {
-                self.take(4)?;
-                None
-            }
-            _ => return None,
-        };
-        (number > 0).then_some((number, content))
-    }
-
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(length)?;
-        self.rest = rest;
-        Some(taken)
-    }
-
-    fn varint(&mut self) -> Option<u64> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let (byte, rest) = self.rest.split_first()?;
-            self.rest = rest;
-            let bits = u64::from(byte & 0x7f);
-            // Only one bit of the tenth byte fits in a `u64`.
-            if shift == 63 && bits > 1 {
-                return None;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
-    }
 }
 
 #[cfg(test)]

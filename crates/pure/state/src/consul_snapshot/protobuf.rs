@@ -1,5 +1,7 @@
 //! Minimal protobuf decoder for Consul's peering records. Fields are accessed by number.
 
+use wire_format::protobuf::Field;
+
 use super::InvalidEncoding;
 
 /// A decoded message: its varint and length-delimited fields, in wire order.
@@ -13,18 +15,10 @@ impl<'b> Message<'b> {
     pub fn read(mut from: &'b [u8]) -> Result<Self, InvalidEncoding> {
         let mut message = Self::default();
         while !from.is_empty() {
-            let key = number(&mut from)?;
-            let field = key >> 3;
-            match key & 7 {
-                0 => message.numbers.push((field, number(&mut from)?)),
-                2 => {
-                    let length =
-                        usize::try_from(number(&mut from)?).map_err(|_| InvalidEncoding)?;
-                    message.bytes.push((field, take_bytes(&mut from, length)?));
-                }
-                1 => drop(take_bytes(&mut from, 8)?),
-                5 => drop(take_bytes(&mut from, 4)?),
-                _ => return Err(InvalidEncoding),
+            match Field::read(&mut from).map_err(|_| InvalidEncoding)? {
+                (field, Field::Varint(number)) => message.numbers.push((field.into(), number)),
+                (field, Field::Bytes(bytes)) => message.bytes.push((field.into(), bytes)),
+                (_, Field::Fixed) => {}
             }
         }
         Ok(message)
@@ -66,22 +60,4 @@ impl<'b> Message<'b> {
     pub fn field_values(&self, field: u64) -> impl Iterator<Item = &'b [u8]> {
         self.bytes.iter().filter(move |(number, _)| *number == field).map(|(_, bytes)| *bytes)
     }
-}
-
-fn number(from: &mut &[u8]) -> Result<u64, InvalidEncoding> {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = take_bytes(from, 1)?[0];
-        number |= u64::from(byte & 127) << shift;
-        if byte < 128 {
-            return Ok(number);
-        }
-    }
-    Err(InvalidEncoding)
-}
-
-fn take_bytes<'b>(from: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidEncoding> {
-    let (taken, rest) = from.split_at_checked(length).ok_or(InvalidEncoding)?;
-    *from = rest;
-    Ok(taken)
 }

@@ -1,9 +1,8 @@
 //! Edits encoded protobuf messages, including fields that the trimmed definitions lack.
 
 use model::envoy_extension::FieldValue;
-use prost::encoding::{
-    DecodeContext, WireType, bytes, decode_key, decode_varint, fixed64, skip_field, string, uint64,
-};
+use prost::encoding::{bytes, fixed64, string, uint64};
+use wire_format::protobuf::Field;
 
 use super::cluster::HTTP_OPTIONS;
 use crate::proto::{Cluster, Message, UpstreamHttpOptions};
@@ -41,16 +40,13 @@ pub(super) fn set_field(message: &[u8], path: &[u32], value: &FieldValue) -> Opt
     let mut rest = message;
     while !rest.is_empty() {
         let start = rest;
-        let (found, wire_type) = decode_key(&mut rest).ok()?;
-        let mut content = rest;
-        skip_field(wire_type, found, &mut rest, DecodeContext::default()).ok()?;
+        let (found, field) = Field::read(&mut rest).ok()?;
         if found != number {
             edited.extend_from_slice(start.get(..start.len() - rest.len())?);
-        } else if wire_type == WireType::LengthDelimited {
+        } else if let Field::Bytes(content) = field {
             // Concatenate all occurrences of the field, because protobuf merges the occurrences of
             // a message field into one message.
-            let length = usize::try_from(decode_varint(&mut content).ok()?).ok()?;
-            nested.get_or_insert_default().extend_from_slice(content.get(..length)?);
+            nested.get_or_insert_default().extend_from_slice(content);
         }
     }
     match value {

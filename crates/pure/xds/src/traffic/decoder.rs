@@ -10,7 +10,7 @@ use mesh::{
     traffic::{Batch, caller},
 };
 use model::{Str, mesh::traffic::Coverage};
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use wire_format::protobuf::Field;
 
 use super::{
     dependency,
@@ -256,12 +256,9 @@ fn visit<'a>(mut message: &'a [u8], path: &[u32], found: &mut impl FnMut(&'a [u8
         return Some(());
     };
     while !message.is_empty() {
-        let (field, wire_type) = decode_key(&mut message).ok()?;
-        if (field, wire_type) == (*wanted, WireType::LengthDelimited) {
-            let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
-            visit(message.split_off(..length)?, rest, found)?;
-        } else {
-            skip_field(wire_type, field, &mut message, DecodeContext::default()).ok()?;
+        match Field::read(&mut message).ok()? {
+            (number, Field::Bytes(content)) if number == *wanted => visit(content, rest, found)?,
+            _ => {}
         }
     }
     Some(())
