@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("state", &["wire-format", "syntax", "model", "auth"]),
     ("consul-format", &["syntax", "model", "state"]),
     ("peering", &["throttle", "syntax", "model", "wire", "state"]),
-    ("mesh", &["syntax", "model", "auth", "state"]),
+    ("mesh", &["wire-format", "syntax", "model", "auth", "state"]),
     ("troubleshoot", &["syntax", "model", "config", "state", "consul-format", "peering", "mesh"]),
     ("migration", &["model"]),
     ("xds", &["wire-format", "syntax", "model", "mesh"]),
@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("pki", &["model", "auth"]),
     ("tls-files", &["syntax", "model", "config", "pki"]),
     ("cloud", &["throttle", "syntax", "model", "auth", "config", "connector", "pki"]),
-    ("proxy", &["throttle", "model", "mesh", "connector", "pki"]),
+    ("proxy", &["throttle", "wire-format", "model", "mesh", "connector", "pki"]),
     ("proxy-session", &["throttle", "model", "mesh", "proxy"]),
     ("metrics", &[]),
     ("rpc", &["throttle", "model", "pki", "failures"]),
@@ -100,6 +100,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "agent",
         &[
             "throttle",
+            "wire-format",
             "syntax",
             "model",
             "config",
@@ -131,6 +132,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "http-api",
         &[
+            "wire-format",
             "syntax",
             "model",
             "config",

@@ -1,12 +1,13 @@
 //! HTTP/2's `PING` frames, handled outside the HTTP/2 library.
 
-const HEADER_BYTES: usize = 9;
+use wire_format::http2::{FrameScanner, HEADER_BYTES};
+
+const PING_TYPE: u8 = 6;
 const PING_BYTES: usize = HEADER_BYTES + 8;
 /// The length and type with which a `PING` frame starts.
-const PING_START: [u8; 4] = [0, 0, 8, 6];
+const PING_START: [u8; 4] = [0, 0, 8, PING_TYPE];
 /// An unassigned frame type, which a receiver must ignore (RFC 9113, section 4.1).
 const IGNORED_TYPE: u8 = 0xf6;
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ping {
@@ -27,53 +28,48 @@ impl Ping {
 /// A scanner of the bytes that a client or a server receives.
 #[derive(Debug, Default)]
 pub struct PingFilter {
-    /// The start of the current frame, of which `filled` bytes have arrived.
-    head: [u8; PING_BYTES],
-    filled: usize,
-    /// Number of bytes until the next frame, after the header of any frame but a ping.
-    remaining: usize,
+    frames: FrameScanner,
+    /// The last eight bytes of the pings' payloads.
+    payload: u64,
 }
 
 impl PingFilter {
     pub const fn is_between_frames(&self) -> bool {
-        self.filled == 0 && self.remaining == 0
+        self.frames.is_between_frames()
     }
 
     /// Reports the pings in the next `bytes`, and changes them into frames without a meaning.
     pub fn scan(&mut self, bytes: &mut [u8], mut on_ping: impl FnMut(Ping)) {
         let mut offset = 0;
-        loop {
-            let skipped = self.remaining.min(bytes.len() - offset);
-            self.remaining -= skipped;
-            offset += skipped;
-            let Some(byte) = bytes.get_mut(offset) else { return };
-            offset += 1;
-            self.head[self.filled] = *byte;
-            self.filled += 1;
-            let [high, middle, low, _, flags, _, _, _, _, payload @ ..] = self.head;
-            match (self.filled, self.head.starts_with(&PING_START)) {
-                (4, true) => *byte = IGNORED_TYPE,
-                (PING_BYTES, _) => {
-                    self.filled = 0;
-                    on_ping(Ping { is_ack: flags & 1 == 1, payload: u64::from_be_bytes(payload) });
+        while let Some(part) = self.frames.next(bytes, &mut offset) {
+            if (part.kind, part.length) == (PING_TYPE, 8) {
+                hide_type(&mut bytes[..part.payload.start], HEADER_BYTES);
+                let payload = bytes[part.payload].iter();
+                self.payload = payload.fold(self.payload, |all, byte| all << 8 | u64::from(*byte));
+                if part.is_last {
+                    on_ping(Ping { is_ack: part.flags & 1 == 1, payload: self.payload });
                 }
-                (HEADER_BYTES, false) => {
-                    self.filled = 0;
-                    self.remaining = if PREFACE.starts_with(&self.head[..HEADER_BYTES]) {
-                        PREFACE.len() - HEADER_BYTES
-                    } else {
-                        u32::from_be_bytes([0, high, middle, low]) as usize
-                    };
-                }
-                _ => {}
             }
         }
+        // h2 gets these bytes before the rest of the header arrives.
+        if self.frames.partial_header().starts_with(&PING_START) {
+            hide_type(bytes, self.frames.partial_header().len());
+        }
+    }
+}
+
+/// Changes a frame's type if it is in `bytes`, which end after `header_bytes` of the frame.
+#[inline]
+fn hide_type(bytes: &mut [u8], header_bytes: usize) {
+    if let Some(kind) = bytes.iter_mut().nth_back(header_bytes - PING_START.len()) {
+        *kind = IGNORED_TYPE;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, prelude::*};
+    use wire_format::http2::PREFACE;
 
     use super::*;
 

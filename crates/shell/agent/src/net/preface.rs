@@ -11,11 +11,9 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
 };
+use wire_format::http2::PREFACE;
 
 use crate::ConnectionPermit;
-
-/// Length of a client's connection preface, in bytes (RFC 9113 section 3.4).
-const PREFACE_LEN: usize = 24;
 
 /// A stream wrapper whose reads fail with a timeout error if the client does not send the HTTP/2
 /// connection preface in time.
@@ -39,7 +37,7 @@ impl<S> PrefaceTimeout<S> {
     /// Wraps a stream that has not been read yet. `permit` is released once the preface arrives.
     pub fn new(timeout: Duration, stream: S, permit: Option<ConnectionPermit>) -> Self {
         let pending = PendingPreface { deadline: Box::pin(sleep(timeout)), _permit: permit };
-        Self { stream, remaining_bytes: PREFACE_LEN, pending: Some(pending) }
+        Self { stream, remaining_bytes: PREFACE.len(), pending: Some(pending) }
     }
 }
 

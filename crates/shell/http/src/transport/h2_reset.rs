@@ -12,9 +12,8 @@ use std::{
 };
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use wire_format::http2::FrameScanner;
 
-/// Length of a frame header, in bytes (RFC 9113, 4.1).
-const HEADER_LEN: usize = 9;
 /// Frame type and payload length of `RST_STREAM`.
 const RST_STREAM: (u8, usize) = (3, 4);
 /// The HTTP/2 `PROTOCOL_ERROR` code (RFC 9113, 7).
@@ -29,14 +28,12 @@ pub(crate) struct ResetRewriter<S> {
     cursor: FrameCursor,
 }
 
-/// Cursor that tracks the frame header and offset in the outgoing byte stream.
+/// A position in the outgoing byte stream.
 #[derive(Clone, Copy, Debug, Default)]
 struct FrameCursor {
-    header: [u8; HEADER_LEN],
-    /// Offset within the current frame, including its header, in bytes.
-    offset: usize,
-    /// `true` if all payload bytes of the current `RST_STREAM` frame have been zero so far.
-    leading_zeros: bool,
+    frames: FrameScanner,
+    /// The last four bytes of the payloads of `RST_STREAM` frames.
+    code: u32,
 }
 
 impl<S> ResetRewriter<S> {
@@ -47,51 +44,20 @@ impl<S> ResetRewriter<S> {
 }
 
 impl FrameCursor {
-    /// Returns the payload length of the current frame.
-    fn payload_len(&self) -> usize {
-        let [high, middle, low, ..] = self.header;
-        usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
-    }
-
-    fn is_in_rst_stream_payload(&self) -> bool {
-        self.offset >= HEADER_LEN && (self.header[3], self.payload_len()) == RST_STREAM
-    }
-
-    /// Advances over `bytes`, stopping before the last byte of a `PROTOCOL_ERROR` code. Returns the
-    /// number of bytes consumed.
+    /// Advances over `bytes` and returns their number. If a `PROTOCOL_ERROR` code ends in them,
+    /// stops after it and returns the index of its last byte.
     fn advance(&mut self, bytes: &[u8]) -> usize {
-        let mut consumed = 0;
-        while let Some(&byte) = bytes.get(consumed) {
-            let is_last = self.offset == HEADER_LEN + RST_STREAM.1 - 1;
-            if self.is_in_rst_stream_payload()
-                && is_last
-                && self.leading_zeros
-                && byte == PROTOCOL_ERROR
-            {
-                break;
+        let mut offset = 0;
+        while let Some(part) = self.frames.next(bytes, &mut offset) {
+            if (part.kind, part.length) == RST_STREAM {
+                let payload = bytes[part.payload].iter();
+                self.code = payload.fold(self.code, |all, byte| all << 8 | u32::from(*byte));
+                if part.is_last && self.code == u32::from(PROTOCOL_ERROR) {
+                    return offset - 1;
+                }
             }
-            consumed += self.step(byte, bytes.len() - consumed);
         }
-        consumed
-    }
-
-    /// Advances the cursor and returns the number of bytes consumed. Headers and `RST_STREAM`
-    /// payloads are consumed one byte at a time; other payloads are skipped by up to `limit` bytes.
-    fn step(&mut self, byte: u8, limit: usize) -> usize {
-        let mut step = 1;
-        if let Some(slot) = self.header.get_mut(self.offset) {
-            *slot = byte;
-            self.leading_zeros = true;
-        } else if self.is_in_rst_stream_payload() {
-            self.leading_zeros &= byte == 0;
-        } else {
-            step = limit.min(HEADER_LEN + self.payload_len() - self.offset);
-        }
-        self.offset += step;
-        if self.offset >= HEADER_LEN && self.offset == HEADER_LEN + self.payload_len() {
-            self.offset = 0;
-        }
-        step
+        offset
     }
 }
 

@@ -16,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
+use wire_format::http2::FrameScanner;
 
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 type NextFrame = Option<Result<Frame<Bytes>, BodyError>>;
@@ -29,7 +30,6 @@ const BLOCK_BYTES: usize = 4 << 10;
 pub(super) const WINDOW_MARGIN: u32 = 4 << 20;
 /// h2 counts the number of bytes by which a frame is shorter than this as its overhead.
 const SMALL_FRAME_BYTES: usize = 256;
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const OVERFLOW: &str = "too many streams of small messages are unread: find the stalled receivers";
 
 /// hyper's body, or a test's.
@@ -74,10 +74,7 @@ impl ChargedOverhead {
 pub(super) struct Sweeper<B: Source = Incoming> {
     backlogs: Arc<Backlogs<B>>,
     max_overhead: usize,
-    /// The part of the next frame's header that has been read.
-    header: Vec<u8>,
-    /// Number of bytes before that header.
-    payload_left: usize,
+    frames: FrameScanner,
 }
 
 #[derive(Debug)]
@@ -108,8 +105,7 @@ impl<B: Source> Sweeper<B> {
         Self {
             backlogs: Arc::clone(backlogs),
             max_overhead: window as usize / 2,
-            header: Vec::new(),
-            payload_left: 0,
+            frames: FrameScanner::default(),
         }
     }
 
@@ -123,22 +119,16 @@ impl<B: Source> Sweeper<B> {
         self.charge_frames(bytes);
     }
 
-    fn charge_frames(&mut self, mut bytes: &[u8]) {
+    fn charge_frames(&mut self, bytes: &[u8]) {
         const DATA: u8 = 0;
         const END_STREAM: u8 = 1;
-        while let Some([byte, rest @ ..]) = bytes.get(self.payload_left..) {
-            bytes = rest;
-            self.payload_left = 0;
-            self.header.push(*byte);
-            let [high, middle, low, kind, flags, _, _, _, _] = self.header[..] else { continue };
-            let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-            if kind == DATA && flags & END_STREAM == 0 && length > 0 {
-                self.backlogs.charged.charge(length);
+        let mut offset = 0;
+        while let Some(part) = self.frames.next(bytes, &mut offset) {
+            let is_charged = part.kind == DATA && part.flags & END_STREAM == 0 && part.length > 0;
+            if is_charged && part.is_first {
+                self.backlogs.charged.charge(part.length);
             }
-            self.payload_left = PREFACE.strip_prefix(&self.header[..]).map_or(length, <[u8]>::len);
-            self.header.clear();
         }
-        self.payload_left -= bytes.len();
     }
 
     /// Fills the backlogs. Returns the body that must fail, if the overhead is still too high.
@@ -324,6 +314,8 @@ impl<B: Source> Body for ReceivedBody<B> {
 
 #[cfg(test)]
 mod tests {
+    use wire_format::http2::PREFACE;
+
     use super::*;
 
     /// A body that has arrived in full: frames of the given size, and then its ending.

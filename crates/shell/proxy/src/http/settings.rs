@@ -3,7 +3,8 @@
 //! hyper's sender reports neither their arrival nor the stream limit in them. The pool needs both
 //! before it commits a request to a connection.
 
-const FRAME_HEADER_BYTES: usize = 9;
+use wire_format::http2::FrameScanner;
+
 const SETTING_BYTES: usize = 6;
 const SETTINGS_FRAME: u8 = 4;
 const MAX_CONCURRENT_STREAMS: u8 = 3;
@@ -20,65 +21,42 @@ pub(super) enum ServerProtocol {
     Other,
 }
 
-/// Follows the frame boundaries of one connection. h2 validates the frames.
 #[derive(Debug, Default)]
 pub(super) struct SettingsReader {
     protocol: ServerProtocol,
     max_streams: Option<u32>,
-    /// The beginning of a frame header or of a setting.
+    frames: FrameScanner,
+    /// The beginning of a setting.
     partial: Vec<u8>,
-    /// Unread bytes of the current frame's payload.
-    remaining: usize,
-    is_in_settings: bool,
 }
 
 impl SettingsReader {
-    pub(super) fn read(&mut self, mut bytes: &[u8]) -> ServerProtocol {
-        while !bytes.is_empty() && self.protocol != ServerProtocol::Other {
-            if self.remaining == 0 {
-                self.read_header(&mut bytes);
-            } else if self.is_in_settings {
-                self.read_setting(&mut bytes);
-            } else {
-                self.remaining -= take(&mut bytes, self.remaining).len();
-            }
-            if self.is_in_settings && self.remaining == 0 {
-                let max_streams = self.max_streams.unwrap_or(u32::MAX);
-                self.protocol = ServerProtocol::Http2 { max_streams };
-                self.is_in_settings = false;
+    pub(super) fn read(&mut self, bytes: &[u8]) -> ServerProtocol {
+        let mut offset = 0;
+        while self.protocol != ServerProtocol::Other
+            && let Some(part) = self.frames.next(bytes, &mut offset)
+        {
+            if part.kind == SETTINGS_FRAME && part.length.is_multiple_of(SETTING_BYTES) {
+                bytes[part.payload].iter().for_each(|byte| self.read_setting(*byte));
+                if part.is_last {
+                    let max_streams = self.max_streams.unwrap_or(u32::MAX);
+                    self.protocol = ServerProtocol::Http2 { max_streams };
+                }
+            } else if self.protocol == ServerProtocol::Unknown {
+                self.protocol = ServerProtocol::Other;
             }
         }
         self.protocol
     }
 
-    fn read_header(&mut self, bytes: &mut &[u8]) {
-        self.partial.extend_from_slice(take(bytes, FRAME_HEADER_BYTES - self.partial.len()));
-        let [high, middle, low, kind, _, _, _, _, _] = *self.partial else { return };
-        self.partial.clear();
-        self.remaining = u32::from_be_bytes([0, high, middle, low]) as usize;
-        self.is_in_settings =
-            kind == SETTINGS_FRAME && self.remaining.is_multiple_of(SETTING_BYTES);
-        if self.protocol == ServerProtocol::Unknown && !self.is_in_settings {
-            self.protocol = ServerProtocol::Other;
-        }
-    }
-
-    fn read_setting(&mut self, bytes: &mut &[u8]) {
-        self.partial.extend_from_slice(take(bytes, SETTING_BYTES - self.partial.len()));
+    fn read_setting(&mut self, byte: u8) {
+        self.partial.push(byte);
         let Ok(setting) = <[u8; SETTING_BYTES]>::try_from(&*self.partial) else { return };
         self.partial.clear();
-        self.remaining -= SETTING_BYTES;
         if let [0, MAX_CONCURRENT_STREAMS, value @ ..] = setting {
             self.max_streams = Some(u32::from_be_bytes(value));
         }
     }
-}
-
-/// Removes up to `length` bytes from the start of `bytes`.
-fn take<'b>(bytes: &mut &'b [u8], length: usize) -> &'b [u8] {
-    let (taken, rest) = bytes.split_at(length.min(bytes.len()));
-    *bytes = rest;
-    taken
 }
 
 #[cfg(test)]

@@ -12,9 +12,8 @@ use std::{
 };
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use wire_format::http2::FrameScanner;
 
-const PREFACE_BYTES: usize = 24;
-const FRAME_HEADER_BYTES: usize = 9;
 const HEADERS_FRAME: u8 = 1;
 /// Flags that put other data before the header block. Go's gRPC client sets neither.
 const PADDED_OR_PRIORITY: u8 = 0x08 | 0x20;
@@ -64,46 +63,30 @@ impl Position {
 /// The server's end of an HTTP/2 connection, which replaces each empty `:authority` that it reads.
 pub(super) struct AuthorityFilter<S> {
     stream: S,
-    /// The received part of the next frame's header.
-    header: Vec<u8>,
-    /// Remaining bytes of the preface or of the current frame.
-    remaining: usize,
+    frames: FrameScanner,
     position: Position,
 }
 
 impl<S> AuthorityFilter<S> {
     pub(super) fn new(stream: S) -> Self {
-        let header = Vec::with_capacity(FRAME_HEADER_BYTES);
-        Self { stream, header, remaining: PREFACE_BYTES, position: Position::Done }
+        Self { stream, frames: FrameScanner::default(), position: Position::Done }
     }
 
     fn rewrite(&mut self, bytes: &mut [u8]) {
-        let length = bytes.len();
         let mut offset = 0;
-        while let Some(byte) = bytes.get_mut(offset) {
-            if self.remaining == 0 {
-                self.read_header(*byte);
-                offset += 1;
-                continue;
+        while let Some(part) = self.frames.next(bytes, &mut offset) {
+            if part.is_first {
+                let is_block = part.kind == HEADERS_FRAME && part.flags & PADDED_OR_PRIORITY == 0;
+                self.position = if is_block { Position::Field } else { Position::Done };
             }
-            if self.position == Position::Field && *byte == EMPTY_AUTHORITY {
-                *byte = REPLACEMENT;
+            for byte in &mut bytes[part.payload] {
+                match self.position {
+                    Position::Done => break,
+                    Position::Field if *byte == EMPTY_AUTHORITY => *byte = REPLACEMENT,
+                    position => self.position = position.after(*byte),
+                }
             }
-            self.position = self.position.after(*byte);
-            let is_done = self.position == Position::Done;
-            let count = if is_done { self.remaining.min(length - offset) } else { 1 };
-            self.remaining -= count;
-            offset += count;
         }
-    }
-
-    fn read_header(&mut self, byte: u8) {
-        self.header.push(byte);
-        let [high, middle, low, kind, flags, _, _, _, _] = self.header[..] else { return };
-        self.header.clear();
-        self.remaining = (usize::from(high) << 16) | (usize::from(middle) << 8) | usize::from(low);
-        let starts_block = kind == HEADERS_FRAME && flags & PADDED_OR_PRIORITY == 0;
-        self.position = if starts_block { Position::Field } else { Position::Done };
     }
 }
 
@@ -127,6 +110,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityFilter<S> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use wire_format::http2::PREFACE;
 
     use super::*;
 
@@ -141,7 +125,7 @@ mod tests {
             (HEADERS_FRAME, 0, &[0x83, 0x04, 0x03, 0x81, 0x81]),
             (9, 4, &[0x81]),
         ];
-        let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+        let mut bytes = PREFACE.to_vec();
         for (kind, flags, payload) in frames {
             let [high, low] = u16::try_from(payload.len()).unwrap().to_be_bytes();
             bytes.extend([0, high, low, kind, flags, 0, 0, 0, 0x81]);
@@ -171,7 +155,7 @@ mod tests {
             block in prop::collection::vec(any::<u8>(), 0..80),
             length in 0..60_u8,
         ) {
-            let mut bytes = vec![0_u8; PREFACE_BYTES];
+            let mut bytes = PREFACE.to_vec();
             bytes.extend([0, 0, length, HEADERS_FRAME, 4, 0, 0, 0, 1]);
             bytes.extend(block);
             prop_assert_eq!(filtered(bytes.clone(), 1), filtered(bytes, 999));
