@@ -3,7 +3,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::network::Network;
+use ipnet::IpNet;
+
+use crate::network::{is_forwardable, is_private, is_special};
 
 /// One address of a network interface. An interface has one entry per address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,8 +31,8 @@ pub struct InterfaceFlags {
 }
 
 impl Interface {
-    pub(crate) fn network(&self) -> Network {
-        Network { ip: self.ip, prefix: self.prefix }
+    pub(crate) fn network(&self) -> IpNet {
+        IpNet::new(self.ip, self.prefix).unwrap_or_else(|_| self.ip.into())
     }
 
     /// Returns `true` if other hosts may be able to reach this address.
@@ -75,7 +77,7 @@ pub(crate) fn select_advertise_addr(
     interfaces: &[Interface],
 ) -> Option<AdvertiseSelection<'_>> {
     let is_preferred = |iface: &&Interface| {
-        if is_ipv4 { iface.network().is_private() } else { !iface.network().is_special() }
+        if is_ipv4 { is_private(iface.ip) } else { !is_special(iface.ip) }
     };
     let family: Vec<&Interface> =
         interfaces.iter().filter(|iface| iface.ip.is_ipv4() == is_ipv4 && iface.flags.up).collect();
@@ -87,7 +89,7 @@ pub(crate) fn select_advertise_addr(
     if candidates.is_empty() {
         candidates = family.first().copied().into_iter().collect();
     }
-    candidates.sort_by_key(|iface| (!iface.has_default_route, !iface.network().is_forwardable()));
+    candidates.sort_by_key(|iface| (!iface.has_default_route, !is_forwardable(iface.ip)));
     let (chosen, others) = candidates.split_first()?;
     // Also list the default route's address as an alternative, because the chosen private address
     // may be on a container-only network.
@@ -109,12 +111,12 @@ pub(crate) mod tests {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let interface = |line: &str| {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let Network { ip, prefix } = Network::parse(words[1]).unwrap();
+            let network = crate::network::parse(words[1]).unwrap();
             let loopback = words[0] == "lo";
             Interface {
                 name: words[0].into(),
-                ip,
-                prefix,
+                ip: network.addr(),
+                prefix: network.prefix_len(),
                 flags: InterfaceFlags {
                     up: !words.contains(&"down"),
                     loopback,

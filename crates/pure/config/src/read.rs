@@ -2,12 +2,25 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use syntax::duration::GoDuration;
 
 use crate::error::ConfigError;
 use crate::key::Kind;
+use crate::network;
 use crate::setting::Origin;
 use crate::settings::Settings;
+
+pub(crate) fn networks(settings: &Settings, key: &'static str) -> Result<Vec<IpNet>, ConfigError> {
+    let parse = |text: &str| {
+        network::parse(text.trim()).ok_or_else(|| ConfigError::InvalidChoice {
+            key,
+            value: text.to_owned(),
+            choices: "a list of networks such as \"10.0.0.0/8\"",
+        })
+    };
+    settings.strings(key).into_iter().map(parse).collect()
+}
 
 /// Reads a non-negative duration; zero if unset.
 pub(crate) fn duration(settings: &Settings, key: &'static str) -> Result<Duration, ConfigError> {

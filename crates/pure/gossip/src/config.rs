@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use ipnet::IpNet;
 use model::Str;
 
 pub type Tags = BTreeMap<Str, Str>;
@@ -28,7 +29,7 @@ pub struct Config {
     pub tags: Tags,
     pub timing: Timing,
     /// Networks from which gossip is accepted. An empty list allows every address.
-    pub allowed_networks: Vec<Cidr>,
+    pub allowed_networks: Vec<IpNet>,
     /// Time after which a failed member is forgotten, unless its `rc_tm` tag gives another.
     pub reconnect_timeout: Duration,
     /// Time after which a member that left is forgotten.
@@ -61,26 +62,8 @@ impl Config {
     }
 
     pub fn allows(&self, ip: IpAddr) -> bool {
-        self.allowed_networks.is_empty() || self.allowed_networks.iter().any(|net| net.contains(ip))
-    }
-}
-
-/// An IP network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cidr {
-    pub ip: IpAddr,
-    /// Prefix length, in bits.
-    pub prefix: u8,
-}
-
-impl Cidr {
-    fn contains(self, ip: IpAddr) -> bool {
-        let common_bits = match (self.ip, ip.to_canonical()) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        common_bits >= u32::from(self.prefix)
+        let networks = &self.allowed_networks;
+        networks.is_empty() || networks.iter().any(|it| it.contains(&ip.to_canonical()))
     }
 }
 
@@ -188,9 +171,10 @@ mod tests {
 
     #[test]
     fn network_matches_by_prefix_and_family() {
-        let network = Cidr { ip: "10.1.0.0".parse().unwrap(), prefix: 16 };
+        let mut config = Config::new("a".into(), ([10, 1, 0, 1], 8301).into(), Tags::new());
+        config.allowed_networks = vec!["10.1.0.0/16".parse().unwrap()];
         let addresses = ["10.1.255.1", "::ffff:10.1.0.9", "10.0.0.1", "::1"];
-        let matches = addresses.map(|ip| network.contains(ip.parse().unwrap()));
+        let matches = addresses.map(|ip| config.allows(ip.parse().unwrap()));
         assert_eq!(matches, [true, true, false, false]);
     }
 }

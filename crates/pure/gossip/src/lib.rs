@@ -16,7 +16,7 @@ mod memberlist;
 mod output;
 mod serf;
 
-pub use config::{Cidr, Config, MAX_MEMBERS, Tags, Timing, WAN_TAG};
+pub use config::{Config, MAX_MEMBERS, Tags, Timing, WAN_TAG};
 pub use output::{Dial, IncomingQuery, Notice, Output, QueryResult, UserEvent};
 pub use serf::{
     admission::{Holder, Rejection},

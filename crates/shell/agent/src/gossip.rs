@@ -41,7 +41,7 @@ use model::{
 };
 use parking_lot::Mutex;
 use role::Role;
-use serf::{Cidr, PoolState, Serf, SerfOptions, Timing};
+use serf::{PoolState, Serf, SerfOptions, Timing};
 use tokio::{
     net::{TcpListener, UdpSocket},
     sync::watch,
@@ -394,7 +394,6 @@ impl server::Gossip for LanPool {
 fn member_config(config: &AgentConfig, tags: serf::Tags) -> serf::Config {
     let gossip = &config.gossip;
     let name = config.node.name.as_str().into();
-    let networks = gossip.allowed_networks.iter().map(|&(ip, prefix)| Cidr { ip, prefix });
     serf::Config {
         timing: Timing {
             gossip_interval: gossip.gossip_interval,
@@ -405,7 +404,7 @@ fn member_config(config: &AgentConfig, tags: serf::Tags) -> serf::Config {
             retransmit_mult: gossip.retransmit_mult,
             ..Timing::default()
         },
-        allowed_networks: networks.collect(),
+        allowed_networks: gossip.allowed_networks.clone(),
         reconnect_timeout: gossip.reconnect_timeout,
         resolve_name_conflicts: !config.server,
         coordinates: config.coordinates,

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, future::pending, net::IpAddr, sync::Arc, time::Duration};
 
+use ipnet::IpNet;
 use mesh::{
     Trust,
     plan::{ChainMatch, DownstreamTls, FilterChain, Forwarding, Listener, Plan},
@@ -148,7 +149,7 @@ pub(crate) struct ChainKey {
 #[derive(Debug, Default)]
 pub(crate) struct ChainTable {
     by_server_name: HashMap<Str, Arc<Chain>>,
-    by_source: Vec<(IpAddr, u8, Arc<Chain>)>,
+    by_source: Vec<(IpNet, Arc<Chain>)>,
     fallback: Option<Arc<Chain>>,
     pub(crate) handshake_timeout: Duration,
     pub(crate) unmatched_flow: Option<FlowSpec>,
@@ -180,9 +181,8 @@ impl ChainTable {
                 ChainMatch::Source(networks) => {
                     let mut chains = self.by_source.iter().map(|(.., chain)| chain);
                     let chain = build(chains.find(|old| old.config.matching == config.matching));
-                    let entries =
-                        networks.iter().map(|(ip, bits)| (*ip, *bits, Arc::clone(&chain)));
-                    next.by_source.extend(entries);
+                    let networks = networks.iter().flat_map(|(ip, bits)| IpNet::new(*ip, *bits));
+                    next.by_source.extend(networks.map(|network| (network, Arc::clone(&chain))));
                 }
                 // `mesh::builtin::unsupported` reports the matches of redirected connections.
                 _ => {}
@@ -201,21 +201,11 @@ impl ChainTable {
         let by_name = || self.by_server_name.get(key.server_name.as_deref()?);
         let by_source = || {
             let source = key.source?.to_canonical();
-            let networks = self.by_source.iter();
-            let matching = networks.filter(|(network, bits, _)| contains(*network, *bits, source));
-            matching.max_by_key(|(_, bits, _)| *bits).map(|(.., chain)| chain)
+            let matching = self.by_source.iter().filter(|(network, _)| network.contains(&source));
+            matching.max_by_key(|(network, _)| network.prefix_len()).map(|(_, chain)| chain)
         };
         by_name().or_else(by_source).or(self.fallback.as_ref())
     }
-}
-
-fn contains(network: IpAddr, prefix_length: u8, address: IpAddr) -> bool {
-    let common_bits = match (network, address) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    common_bits >= prefix_length.into()
 }
 
 /// A connection's view of its filter chain, which follows the updates of the plan.
@@ -289,26 +279,6 @@ impl ChainHandle {
     async fn wait_for(&mut self, is_present: bool, is_usable: fn(&Chain) -> bool) {
         while self.configured().is_some_and(|chain| is_usable(&chain)) != is_present {
             self.changed().await;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn network_contains_only_addresses_with_its_prefix() {
-        for (network, bits, address, expected) in [
-            ("127.0.0.1", 8, "127.9.9.9", true),
-            ("127.0.0.1", 8, "126.0.0.1", false),
-            ("10.0.0.1", 32, "10.0.0.1", true),
-            ("10.0.0.1", 32, "10.0.0.0", false),
-            ("::1", 128, "::1", true),
-            ("0.0.0.0", 0, "::1", false),
-        ] {
-            let found = contains(network.parse().unwrap(), bits, address.parse().unwrap());
-            assert_eq!(found, expected, "{network}/{bits} and {address}");
         }
     }
 }

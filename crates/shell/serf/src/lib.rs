@@ -21,7 +21,7 @@ mod undecryptable;
 
 pub use error::JoinError;
 pub use gossip::{
-    Cidr, Config, ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, KeyUsage,
+    Config, ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, KeyUsage,
     PoolState, QueryError, Stats, Tags, Timing, UserEvent, WAN_TAG,
 };
 pub use handle::Serf;

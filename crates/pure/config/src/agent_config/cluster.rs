@@ -8,6 +8,7 @@ use crate::address::{self, Address};
 use crate::environment::Environment;
 use crate::error::{AddressError, ConfigError};
 use crate::interface::select_advertise_addr;
+use crate::network::is_private;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -128,7 +129,7 @@ fn detect_advertise_addr(
     let selection = select_advertise_addr(wildcard.is_ipv4(), &environment.interfaces);
     let selection = selection.ok_or(AddressError::NoAdvertiseAddr(kind))?;
     let chosen = selection.chosen;
-    if wildcard.is_ipv4() && !chosen.network().is_private() && !chosen.flags.loopback {
+    if wildcard.is_ipv4() && !is_private(chosen.ip) && !chosen.flags.loopback {
         warnings.push(Warning::PublicAddress { address: chosen.to_string() });
     }
     if !selection.others.is_empty() {

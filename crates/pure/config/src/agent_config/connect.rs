@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use model::{
     connect::CaSettings,
     peering::{DatacenterAliases, PeeringEnabled},
@@ -9,8 +10,7 @@ use model::{
 use serde_json::{Map, Value};
 
 use crate::error::ConfigError;
-use crate::network::Network;
-use crate::read::is_enabled;
+use crate::read::{is_enabled, networks};
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -54,7 +54,7 @@ pub struct ConnectConfig {
     /// `peering.use_https_proxy`.
     pub dials_peers_through_proxy: bool,
     /// `xds.allowed_cidrs`.
-    xds_networks: Vec<Network>,
+    xds_networks: Vec<IpNet>,
 }
 
 /// Reads `peering.enabled`.
@@ -106,17 +106,9 @@ impl ConnectConfig {
             Some(other) => return Err(ConfigError::CaProvider(other.to_owned())),
         };
         let ca_config = collect_ca_config(settings, uses_vault);
-        let key = "xds.allowed_cidrs";
-        let networks = settings.strings(key).into_iter().map(|text| {
-            Network::parse(text.trim()).ok_or_else(|| ConfigError::InvalidChoice {
-                key,
-                value: text.to_owned(),
-                choices: "a list of networks such as \"10.0.0.0/8\"",
-            })
-        });
         Ok(Self {
             dials_peers_through_proxy: is_enabled(settings, "peering.use_https_proxy"),
-            xds_networks: networks.collect::<Result<_, _>>()?,
+            xds_networks: networks(settings, "xds.allowed_cidrs")?,
             // Auto-encrypt needs the CA, so it enables the service mesh, as in Consul.
             enabled: settings.bool("connect.enabled").unwrap_or(true)
                 || settings.bool("auto_encrypt.allow_tls").unwrap_or(false),
@@ -132,9 +124,7 @@ impl ConnectConfig {
 
     /// Returns `true` if `client` gets xDS without a credential.
     pub fn allows_xds_from(&self, client: IpAddr) -> bool {
-        let ip = client.to_canonical();
-        let host = Network { ip, prefix: if ip.is_ipv4() { 32 } else { 128 } };
-        self.xds_networks.iter().any(|network| network.contains(host))
+        self.xds_networks.iter().any(|network| network.contains(&client.to_canonical()))
     }
 }
 

@@ -1,13 +1,12 @@
 //! Settings of the gossip pools: timers, encryption and allowed networks.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use model::GossipKey;
 
 use crate::error::ConfigError;
-use crate::network::Network;
-use crate::read::{duration, is_enabled, non_negative_int};
+use crate::read::{duration, is_enabled, networks, non_negative_int};
 use crate::settings::Settings;
 
 /// Gossip keyring configuration.
@@ -40,10 +39,10 @@ pub struct GossipConfig {
     pub verify_incoming: bool,
     /// `encrypt_verify_outgoing`: encrypts gossip if there is a key.
     pub verify_outgoing: bool,
-    /// `serf_lan_allowed_cidrs`, as addresses with prefix lengths; empty allows all networks.
-    pub allowed_networks: Vec<(IpAddr, u8)>,
-    /// `serf_wan_allowed_cidrs`, in the same form.
-    pub wan_allowed_networks: Vec<(IpAddr, u8)>,
+    /// `serf_lan_allowed_cidrs`; empty allows all networks.
+    pub allowed_networks: Vec<IpNet>,
+    /// `serf_wan_allowed_cidrs`; empty allows all networks.
+    pub wan_allowed_networks: Vec<IpNet>,
     /// Time until a failed member is removed.
     pub reconnect_timeout: Duration,
     /// Replacement for the other agents' `reconnect_timeout` when this agent fails.
@@ -67,26 +66,11 @@ impl GossipConfig {
             retransmit_mult: count("gossip_lan.retransmit_mult")?,
             verify_incoming: is_enabled(settings, "encrypt_verify_incoming"),
             verify_outgoing: is_enabled(settings, "encrypt_verify_outgoing"),
-            allowed_networks: allowed_networks(settings, "serf_lan_allowed_cidrs")?,
-            wan_allowed_networks: allowed_networks(settings, "serf_wan_allowed_cidrs")?,
+            allowed_networks: networks(settings, "serf_lan_allowed_cidrs")?,
+            wan_allowed_networks: networks(settings, "serf_wan_allowed_cidrs")?,
             reconnect_timeout: timeout("reconnect_timeout")?
                 .unwrap_or(Self::DEFAULT_RECONNECT_TIMEOUT),
             advertise_reconnect_timeout: timeout("advertise_reconnect_timeout")?,
         })
     }
-}
-
-fn allowed_networks(
-    settings: &Settings,
-    key: &'static str,
-) -> Result<Vec<(IpAddr, u8)>, ConfigError> {
-    let parse = |text: &str| match Network::parse(text.trim()) {
-        Some(network) => Ok((network.ip, network.prefix)),
-        None => Err(ConfigError::InvalidChoice {
-            key,
-            value: text.to_owned(),
-            choices: "a list of networks such as \"10.0.0.0/8\"",
-        }),
-    };
-    settings.strings(key).into_iter().map(parse).collect()
 }

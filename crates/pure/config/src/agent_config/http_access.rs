@@ -2,15 +2,17 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use crate::error::ConfigError;
-use crate::network::Network;
+use crate::read::networks;
 use crate::settings::Settings;
 
 /// `http_config.block_endpoints` and `http_config.allow_write_http_from`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HttpAccess {
     blocked_prefixes: Vec<String>,
-    write_networks: Vec<Network>,
+    write_networks: Vec<IpNet>,
 }
 
 /// `unix_sockets`: ownership and permissions of the API's socket files.
@@ -25,24 +27,19 @@ pub struct UnixSockets {
 
 impl HttpAccess {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        let invalid = |key, value: &str, choices| ConfigError::InvalidChoice {
-            key,
-            value: value.to_owned(),
-            choices,
-        };
         let key = "http_config.block_endpoints";
         let prefixes = settings.strings(key).into_iter().map(|prefix| {
             // A prefix without the slash would silently block nothing.
             let valid = prefix.starts_with('/').then(|| prefix.to_owned());
-            valid.ok_or_else(|| invalid(key, prefix, "a list of paths such as \"/v1/acl\""))
+            valid.ok_or_else(|| ConfigError::InvalidChoice {
+                key,
+                value: prefix.to_owned(),
+                choices: "a list of paths such as \"/v1/acl\"",
+            })
         });
         let blocked_prefixes = prefixes.collect::<Result<_, _>>()?;
-        let key = "http_config.allow_write_http_from";
-        let networks = settings.strings(key).into_iter().map(|text| {
-            Network::parse(text.trim())
-                .ok_or_else(|| invalid(key, text, "a list of networks such as \"10.0.0.0/8\""))
-        });
-        Ok(Self { blocked_prefixes, write_networks: networks.collect::<Result<_, _>>()? })
+        let write_networks = networks(settings, "http_config.allow_write_http_from")?;
+        Ok(Self { blocked_prefixes, write_networks })
     }
 
     pub fn blocks_endpoints(&self) -> bool {
@@ -61,10 +58,7 @@ impl HttpAccess {
     /// Returns `true` if `client` may write. A client on a Unix socket has no address and, as in
     /// Consul, is in no network.
     pub fn allows_write_from(&self, client: Option<IpAddr>) -> bool {
-        let is_listed = |ip: IpAddr| {
-            let host = Network { ip, prefix: if ip.is_ipv4() { 32 } else { 128 } };
-            self.write_networks.iter().any(|network| network.contains(host))
-        };
+        let is_listed = |ip: IpAddr| self.write_networks.iter().any(|it| it.contains(&ip));
         !self.restricts_writes() || client.is_some_and(|ip| is_listed(ip.to_canonical()))
     }
 }

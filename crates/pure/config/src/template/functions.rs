@@ -8,7 +8,7 @@ use syntax::spelling::closest;
 
 use super::TemplateError;
 use crate::interface::Interface;
-use crate::network::{self, Network, address_bits, ip_to_u128};
+use crate::network::{self, ip_to_u128, is_forwardable, is_special, wrapping_add};
 
 /// An argument or result of a template function.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(super) fn call(
         }
         ("GetInterfaceIP", [Text(name)]) => {
             let named = filter_by_criterion(all(), "name", name, true)?;
-            first(sort_by_size(filter_interfaces(named, |iface| iface.network().is_forwardable())))
+            first(sort_by_size(filter_interfaces(named, |iface| is_forwardable(iface.ip))))
         }
         ("GetInterfaceIPs", [Text(name)]) => {
             join_all(sort_by_size(filter_by_criterion(all(), "name", name, true)?))
@@ -86,7 +86,7 @@ pub(super) fn call(
         ("unique", [Text(criterion), Interfaces(list)]) => {
             let mut list = list.clone();
             match criterion.to_lowercase().as_str() {
-                "address" => list.dedup_by_key(|iface| iface.network().to_string()),
+                "address" => list.dedup_by_key(|iface| network::format(iface.network())),
                 "name" => list.dedup_by_key(|iface| iface.name.clone()),
                 _ => return Err(invalid_choice(criterion, &["address", "name"])),
             }
@@ -140,7 +140,7 @@ fn filter_interfaces(
 }
 
 fn is_reachable(iface: &Interface, private: bool) -> bool {
-    iface.network().is_forwardable() && iface.network().is_special() == private
+    is_forwardable(iface.ip) && is_special(iface.ip) == private
 }
 
 /// Returns the routable private or public addresses, best candidate first.
@@ -185,10 +185,10 @@ fn compare(left: &Interface, right: &Interface, criterion: &str) -> Ordering {
     let by = |sort_key: &dyn Fn(&Interface) -> u128| sort_key(left).cmp(&sort_key(right));
     let family = by(&|iface| iface.ip.is_ipv6().into());
     match criterion {
-        "address" => family.then(by(&|iface| ip_to_u128(iface.ip))),
+        "address" => left.ip.cmp(&right.ip),
         "default" => by(&|iface| (!iface.has_default_route).into()),
         "name" => left.name.cmp(&right.name),
-        "private" => by(&|iface| (!iface.network().is_special()).into()),
+        "private" => by(&|iface| (!is_special(iface.ip)).into()),
         "size" => family.then(by(&|iface| iface.prefix.into())),
         "type" => family,
         // The only other criterion is `port`. Interface addresses have no port, so they all compare
@@ -226,10 +226,10 @@ fn filter_by_criterion(
             filter_interfaces(list, |_| pattern.is_match("0") == include)
         }
         "network" => {
-            let networks: Option<Vec<Network>> = parts().map(Network::parse).collect();
+            let networks: Option<Vec<_>> = parts().map(network::parse).collect();
             let networks = networks.ok_or_else(|| invalid("network such as 10.0.0.0/8"))?;
             filter_interfaces(list, |iface| {
-                networks.iter().any(|n| n.contains(iface.network())) == include
+                networks.iter().any(|n| n.contains(&iface.network())) == include
             })
         }
         "rfc" | "rfcs" => {
@@ -237,7 +237,7 @@ fn filter_by_criterion(
             let expected = "RFC; supported: 1122, 1918, 3927, 4193, 6598, 6890";
             let ranges = ranges.ok_or_else(|| invalid(expected))?.concat();
             filter_interfaces(list, |iface| {
-                ranges.iter().any(|range| range.contains(iface.network())) == include
+                ranges.iter().any(|range| range.contains(&iface.network())) == include
             })
         }
         "size" => {
@@ -295,7 +295,7 @@ fn has_flags(iface: &Interface, flags: &[&str]) -> bool {
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
     let address_flag = |flag: &&str| match *flag {
-        "forwardable" => iface.network().is_forwardable(),
+        "forwardable" => is_forwardable(iface.ip),
         "global unicast" => !iface.ip.is_loopback() && !link_local,
         "link-local unicast" => link_local,
         "loopback" => iface.ip.is_loopback(),
@@ -335,27 +335,20 @@ fn apply_math(
 ) -> Result<Interface, TemplateError> {
     let invalid =
         || TemplateError::new(format!("{operand:?} is not a valid operand such as \"+2\""));
-    let network = iface.network();
-    let next = match operation.to_lowercase().as_str() {
+    let delta = || operand.parse::<i128>().map_err(|_| invalid());
+    let mut next = iface.clone();
+    match operation.to_lowercase().as_str() {
         "mask" => {
-            let prefix: u8 = operand.parse().map_err(|_| invalid())?;
-            let masked = Network { prefix: prefix.min(address_bits(iface.ip)), ..network };
-            let base = masked.with_address(masked.first_addr());
-            Network { prefix: base.prefix.min(iface.prefix), ..base }
+            next.prefix = operand.parse().map_err(|_| invalid())?;
+            next.ip = next.network().network();
+            next.prefix = next.prefix.min(iface.prefix);
         }
         "address" | "network" if !operand.starts_with(['+', '-']) => return Err(invalid()),
-        "address" => {
-            let delta: i128 = operand.parse().map_err(|_| invalid())?;
-            network.with_address(ip_to_u128(iface.ip).wrapping_add_signed(delta))
-        }
-        "network" => {
-            let delta: i128 = operand.parse().map_err(|_| invalid())?;
-            let host_number = 0_u128.wrapping_add_signed(delta) & network.host_mask();
-            network.with_address(network.first_addr() | host_number)
-        }
+        "address" => next.ip = wrapping_add(iface.ip, delta()?, 0),
+        "network" => next.ip = wrapping_add(iface.network().network(), delta()?, iface.prefix),
         _ => return Err(invalid_choice(operation, &["address", "mask", "network"])),
-    };
-    Ok(Interface { ip: next.ip, prefix: next.prefix, ..iface.clone() })
+    }
+    Ok(next)
 }
 
 fn join(list: &[Interface], name: &str, separator: &str) -> Result<String, TemplateError> {
@@ -379,22 +372,23 @@ fn attribute(iface: &Interface, name: &str) -> Result<String, TemplateError> {
         "type",
     ];
     let network = iface.network();
-    let format_ip = |number: u128| network.with_address(number).ip.to_string();
+    let host_mask = ip_to_u128(network.hostmask());
     // The network and broadcast addresses are not usable, unless the network has at most two
     // addresses.
-    let reserved_addrs = u128::from(network.host_mask() > 1);
+    let reserved = i128::from(host_mask > 1);
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => iface.ip.to_string(),
         "name" => iface.name.clone(),
-        "network" => format_ip(network.first_addr()),
-        "broadcast" => format_ip(network.last_addr()),
-        "first_usable" => format_ip(network.first_addr() + reserved_addrs),
-        "last_usable" if iface.ip.is_ipv4() => format_ip(network.last_addr() - reserved_addrs),
-        "last_usable" => format_ip(network.last_addr()),
-        "netmask" => format_ip(!network.host_mask()),
+        "network" => network.network().to_string(),
+        "first_usable" => wrapping_add(network.network(), reserved, 0).to_string(),
+        "last_usable" if iface.ip.is_ipv4() => {
+            wrapping_add(network.broadcast(), -reserved, 0).to_string()
+        }
+        "broadcast" | "last_usable" => network.broadcast().to_string(),
+        "netmask" => network.netmask().to_string(),
         "mask_bits" => iface.prefix.to_string(),
-        "size" => network.host_mask().saturating_add(1).to_string(),
-        "string" => network.to_string(),
+        "size" => host_mask.saturating_add(1).to_string(),
+        "string" => network::format(network),
         "type" => if iface.ip.is_ipv4() { "IPv4" } else { "IPv6" }.to_owned(),
         _ => return Err(invalid_choice(name, CHOICES)),
     })

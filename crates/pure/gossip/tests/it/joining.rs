@@ -1,6 +1,6 @@
 //! Admission, restarts and forced removal.
 
-use gossip::{Cidr, Config, ForceLeaveError, Output, PoolState, codec::Message};
+use gossip::{Config, ForceLeaveError, Output, PoolState, codec::Message};
 use model::member::MemberStatus::{Alive, Failed, Leaving, Left};
 
 use crate::network::{Network, config};
@@ -115,7 +115,7 @@ fn minority_claimant_of_a_name_stops() {
 fn addresses_outside_the_allowed_networks_are_kept_out() {
     let mut network = Network::converged_with(3, 1, |config| {
         if &*config.name == "n0" {
-            config.allowed_networks = vec![Cidr { ip: config.address.ip(), prefix: 24 }];
+            config.allowed_networks = vec![ipnet::IpNet::new_assert(config.address.ip(), 24)];
         }
     });
     let outsider = network.add(config("x", 9, 300));

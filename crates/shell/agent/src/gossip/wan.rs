@@ -8,7 +8,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use config::AgentConfig;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use model::{Str, member::Member};
-use serf::{Cidr, ForceLeaveError, Serf, SerfOptions, Timing, WAN_TAG, reword_for_wan};
+use serf::{ForceLeaveError, Serf, SerfOptions, Timing, WAN_TAG, reword_for_wan};
 use tokio::net::{TcpListener, UdpSocket};
 
 use super::{
@@ -152,7 +152,6 @@ fn member_config(
     let mut tags = tags::build(config, node_id);
     tags.remove("wan_join_port");
     tags.insert(WAN_TAG.into(), "1".into());
-    let networks = config.gossip.wan_allowed_networks.iter();
     serf::Config {
         // Consul's defaults for `gossip_wan`.
         timing: Timing {
@@ -163,7 +162,7 @@ fn member_config(
             push_pull_interval: Duration::from_secs(60),
             ..Timing::default()
         },
-        allowed_networks: networks.map(|&(ip, prefix)| Cidr { ip, prefix }).collect(),
+        allowed_networks: config.gossip.wan_allowed_networks.clone(),
         coordinates: false,
         ..serf::Config::new(name, address, tags)
     }

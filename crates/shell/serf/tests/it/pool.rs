@@ -2,7 +2,7 @@
 
 use metrics::definitions::GROUPS;
 use model::member::MemberStatus::{Alive, Failed, Left};
-use serf::{Cidr, JoinError, PoolState, SerfOptions};
+use serf::{JoinError, PoolState, SerfOptions};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},
@@ -132,15 +132,14 @@ async fn restarted_member_rejoins_at_a_new_address_but_a_copy_does_not() {
 
 #[tokio::test]
 async fn connections_from_outside_the_allowed_networks_are_closed() {
-    let network = Cidr { ip: [127, 0, 0, 2].into(), prefix: 32 };
+    let ip = std::net::IpAddr::from([127, 0, 0, 2]);
     let guarded = TestMember::start("a", |options| {
-        options.config.address.set_ip(network.ip);
-        options.config.allowed_networks = vec![network];
+        options.config.address.set_ip(ip);
+        options.config.allowed_networks = vec![ip.into()];
     })
     .await;
     // The advertised address is allowed, but the connection's source is not.
-    let outsider =
-        TestMember::start("b", |options| options.config.address.set_ip(network.ip)).await;
+    let outsider = TestMember::start("b", |options| options.config.address.set_ip(ip)).await;
     assert!(matches!(
         outsider.serf.join(guarded.address).await,
         Err(JoinError::Unreachable { .. })

@@ -19,7 +19,7 @@ fn unsupported_provider_is_skipped_with_the_alternative() {
 fn hardened_gossip_settings_are_accepted() {
     let hcl = r#"serf_lan_allowed_cidrs = ["10.0.0.0/8"] serf_wan_allowed_cidrs = ["10.0.0.0/8"]"#;
     let (config, _) = build(&["-data-dir", "/d"], hcl).unwrap();
-    assert_eq!(config.gossip.allowed_networks, [([10, 0, 0, 0].into(), 8)]);
+    assert_eq!(config.gossip.allowed_networks, ["10.0.0.0/8".parse().unwrap()]);
 }
 
 #[test]
