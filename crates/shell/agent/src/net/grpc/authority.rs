@@ -109,7 +109,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityFilter<S> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use proptest::prelude::*;
+    use tokio::io::AsyncReadExt;
     use wire_format::http2::PREFACE;
 
     use super::*;
@@ -147,6 +149,22 @@ mod tests {
         for read_size in 1..500 {
             assert_eq!(filtered(connection(EMPTY_AUTHORITY), read_size), connection(REPLACEMENT));
         }
+    }
+
+    #[tokio::test]
+    async fn h2_accepts_an_empty_authority_only_through_the_filter() {
+        async fn accepts(input: impl AsyncRead + Unpin) -> bool {
+            let stream = tokio::io::join(input, tokio::io::sink());
+            let mut connection = h2::server::handshake(stream).await.unwrap();
+            matches!(connection.accept().now_or_never(), Some(Some(Ok(_))))
+        }
+        let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+        let request = [0, 0, 4, HEADERS_FRAME, 5, 0, 0, 0, 1, 0x83, 0x86, 0x84, EMPTY_AUTHORITY];
+        let bytes = [PREFACE, &settings, &request].concat();
+        // h2 discards the requests of a connection that has ended.
+        let (mut idle, _peer) = tokio::io::duplex(1);
+        assert!(!accepts(bytes.chain(&mut idle)).await);
+        assert!(accepts(AuthorityFilter::new(bytes.chain(&mut idle))).await);
     }
 
     proptest! {
