@@ -13,6 +13,7 @@ use super::*;
 mod calls;
 mod gateways;
 mod partners;
+mod recorded;
 
 /// The current time in these tests, 2026-12-18T15:58:00Z, in Unix milliseconds.
 const NOW_MS: u64 = 1_797_609_480_000;
@@ -44,6 +45,24 @@ impl Fixture {
         fixture.apply(
             &json!({"PeeringGenerate": {"peering": {"peering": acceptor}, "establishment": "t"}}),
         );
+        fixture
+    }
+
+    /// Adds the peers `east`, in `datacenter`, and `west`, in `dc3`, which have one CA.
+    fn sharing_a_ca(datacenter: &str) -> Self {
+        let mut fixture = Self::new();
+        for (name, datacenter) in [("east", datacenter), ("west", "dc3")] {
+            let row = json!({"ID": name, "Name": name, "Remote": {"Datacenter": datacenter}});
+            fixture.apply(
+                &json!({"PeeringGenerate": {"peering": {"peering": row}, "establishment": "t"}}),
+            );
+            let Reply::Index(epoch) = fixture.apply(&json!({"ImportBegin": {"id": name}})) else {
+                panic!()
+            };
+            let bundle = json!({"TrustDomain": "one.consul", "PeerName": name, "RootPEMs": ["r"]});
+            fixture
+                .apply(&json!({"TrustBundlePut": {"id": name, "epoch": epoch, "bundle": bundle}}));
+        }
         fixture
     }
 
@@ -117,6 +136,8 @@ impl Fixture {
             terms: Reader::new(&self.store).peering_terms("default", peer),
             member_terms: crate::groups::member_terms(&Reader::new(&self.store), "default", peer),
             peer_period: self.leader.peer_period,
+            import_quota: self.leader.import_quota.clone(),
+            export_quota: self.leader.export_quota.clone(),
             ..LiveStatus::default()
         });
         diagnose(&DiagnosisInput {
@@ -125,7 +146,7 @@ impl Fixture {
             row: &row,
             probe,
             address_problems: vec!["the token names 127.0.0.1:8503 only".to_owned()],
-            gateway_problem: None,
+            gateway_problem: self.leader.gateway_problem.clone(),
             observed: self.observed.clone(),
             leader: &self.leader,
             local_name: "dc2",
@@ -503,19 +524,7 @@ fn names_peers_that_share_a_ca() {
         ("DC3", vec![Finding::IndistinguishablePeers { peers: peers() }], "admits all"),
         ("a|b", vec![Finding::UnidentifiablePeer, shared()], "establish the peering again"),
     ] {
-        let mut fixture = Fixture::new();
-        for (name, datacenter) in [("east", datacenter), ("west", "dc3")] {
-            let row = json!({"ID": name, "Name": name, "Remote": {"Datacenter": datacenter}});
-            fixture.apply(
-                &json!({"PeeringGenerate": {"peering": {"peering": row}, "establishment": "t"}}),
-            );
-            let Reply::Index(epoch) = fixture.apply(&json!({"ImportBegin": {"id": name}})) else {
-                panic!()
-            };
-            let bundle = json!({"TrustDomain": "one.consul", "PeerName": name, "RootPEMs": ["r"]});
-            fixture
-                .apply(&json!({"TrustBundlePut": {"id": name, "epoch": epoch, "bundle": bundle}}));
-        }
+        let fixture = Fixture::sharing_a_ca(datacenter);
         let found = fixture.diagnose("east", PeeringState::Active, ConnectionProbe::Responsive);
         assert_eq!(found.findings, expected);
         assert!(found.details.concat().contains(text), "{found:?}");

@@ -4,6 +4,7 @@
 //! the peer's `api`. Nothing is dialed. The last tests show the intended differences.
 
 mod codes;
+mod edges;
 mod traffic;
 
 use std::sync::Arc;

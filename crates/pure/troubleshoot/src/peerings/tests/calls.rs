@@ -5,6 +5,7 @@ use std::{net::Ipv4Addr, time::Duration};
 use model::{
     CheckServiceNode,
     agent::ScopedId,
+    import_quota::QuotaStatus,
     mesh::proxy_status::{ConfigState, ProxyStatus, ReportedStatus, WithdrawnProxy},
     mesh::traffic::{Counts, Direction, Flow, FlowEnd, FlowKey, Reason, Traffic},
 };
@@ -18,7 +19,11 @@ pub(super) struct Leader {
     pub(super) is_peer_consul: bool,
     pub(super) peer_period: model::peering::Period,
     pub(super) status: Option<ProxyStatus>,
-    flows: Vec<Flow>,
+    pub(super) flows: Vec<Flow>,
+    pub(super) import_quota: Option<Box<QuotaStatus>>,
+    pub(super) export_quota: Option<Box<QuotaStatus>>,
+    pub(super) gateway_problem: Option<Finding>,
+    pub(super) peer_reply: Option<Arc<[u8]>>,
 }
 
 impl Leader {
@@ -50,13 +55,17 @@ impl LeaderView for Leader {
             .then(|| Traffic { flows: self.flows.clone(), ..Traffic::default() })
     }
 
+    fn peer_reply(&self, _: &Str, _: &[u8]) -> Option<Arc<[u8]>> {
+        self.peer_reply.clone()
+    }
+
     fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
         let report = self.report().filter(|report| report.status.withdrawn.is_some());
         Vec::from_iter(report.map(|it| ("vm".into(), ScopedId::new("default", "envoy"), it)))
     }
 }
 
-fn sidecar(id: &str, address: &str) -> Value {
+pub(super) fn sidecar(id: &str, address: &str) -> Value {
     json!({
         "Kind": "connect-proxy", "ID": id, "Service": "envoy", "Port": 21000, "Address": address,
         "Proxy": {"DestinationServiceName": "web", "LocalServicePort": 8080},
@@ -64,7 +73,7 @@ fn sidecar(id: &str, address: &str) -> Value {
 }
 
 impl Fixture {
-    fn exporting_web() -> Self {
+    pub(super) fn exporting_web() -> Self {
         let mut fixture = Self::new();
         fixture.register("web", "passing", "");
         fixture.export(&["web"]);
@@ -79,14 +88,14 @@ impl Fixture {
         (diagnosis.summary, diagnosis.details.concat())
     }
 
-    fn register_on(&mut self, node: &Value, service: &Value, checks: &[Value]) {
+    pub(super) fn register_on(&mut self, node: &Value, service: &Value, checks: &[Value]) {
         self.apply(&json!({"Register": {
             "scope": {"partition": "default", "peer": ""}, "node": node,
             "service": service, "checks": checks,
         }}));
     }
 
-    fn register_sidecar(&mut self, id: &str, address: &str, status: &str) {
+    pub(super) fn register_sidecar(&mut self, id: &str, address: &str, status: &str) {
         self.register_on(&node(), &sidecar(id, address), &[check(id, status, "refused")]);
     }
 
@@ -94,7 +103,7 @@ impl Fixture {
         self.register_on(&node(), &service("consul"), &[]);
     }
 
-    fn import_sidecar(&mut self, node_address: &str, address: &str) {
+    pub(super) fn import_sidecar(&mut self, node_address: &str, address: &str) {
         let Reply::Index(epoch) = self.apply(&json!({"ImportBegin": {"id": "a"}})) else {
             panic!()
         };
@@ -115,17 +124,17 @@ impl Fixture {
         self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
     }
 
-    fn allow_shop(&mut self) {
+    pub(super) fn allow_shop(&mut self) {
         let sources = json!([{"Name": "shop", "Peer": "cluster-b", "Action": "allow"}]);
         self.write(&json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}));
     }
 
     /// Lets every dial from a leader at 10.9.0.`leader` fail.
-    fn fail_dials(&mut self, leader: u8) {
+    pub(super) fn fail_dials(&mut self, leader: u8) {
         self.dial(leader, &DialOutcome::Failed { reason: "timed out".into() });
     }
 
-    fn dial(&mut self, leader: u8, outcome: &DialOutcome) {
+    pub(super) fn dial(&mut self, leader: u8, outcome: &DialOutcome) {
         let row = self.store.peering_by_id("a").unwrap();
         let address = Ipv4Addr::new(10, 9, 0, leader).into();
         let endpoints = imported_endpoints(&self.store, &self.overview(), &row, address);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns a cluster that peers through its gateway at [`ADDRESS`].
-fn with_gateway(status: &str) -> Fixture {
+pub(super) fn with_gateway(status: &str) -> Fixture {
     let mut fixture = Fixture::new();
     let entry = json!({"Kind": "mesh", "Peering": {"PeerThroughMeshGateways": true}});
     let tenancy = json!({"partition": "default", "namespace": "default"});

@@ -14,14 +14,14 @@ use crate::report::Status;
 const DAY_MS: u64 = 86_400_000;
 
 impl Fixture {
-    fn upgraded() -> Self {
+    pub(super) fn upgraded() -> Self {
         let mut fixture = Self::new();
         let command = Command::RaiseApplyVersion { version: state::TUNNELS_VERSION };
         fixture.apply(&json!(command));
         fixture
     }
 
-    fn set_terms(&mut self, peer: &str, mut terms: Value) {
+    pub(super) fn set_terms(&mut self, peer: &str, mut terms: Value) {
         terms["Partition"] = "default".into();
         terms["Name"] = peer.into();
         self.apply(&json!({"PeeringTermsPut": {"terms": terms}}));
@@ -50,7 +50,7 @@ impl Fixture {
     }
 
     /// Returns a site whose gateway has this many tunnels to `cluster-a`.
-    fn site(tunnels: u32, last_error: Option<TunnelError>) -> Self {
+    pub(super) fn site(tunnels: u32, last_error: Option<TunnelError>) -> Self {
         let mut fixture = Self::upgraded();
         fixture.add_gateway(true);
         let status = TunnelStatus {
@@ -64,7 +64,7 @@ impl Fixture {
         fixture
     }
 
-    fn connected(&self, peer: &str) -> Diagnosis {
+    pub(super) fn connected(&self, peer: &str) -> Diagnosis {
         self.diagnose(peer, PeeringState::Active, ConnectionProbe::Responsive)
     }
 }

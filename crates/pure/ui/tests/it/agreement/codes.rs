@@ -30,7 +30,7 @@ use crate::{sample_mesh::flow, text::visible};
 
 /// The faults of the peering precede those of the destination.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
-enum Fault {
+pub(super) enum Fault {
     Suspended,
     EndedByPeer,
     NotAllowed,
@@ -46,7 +46,7 @@ enum Fault {
     Observed,
 }
 
-fn plant_at_destination(sample: &mut SampleCluster, faults: &[Fault]) {
+pub(super) fn plant_at_destination(sample: &mut SampleCluster, faults: &[Fault]) {
     let has = |fault| faults.contains(&fault);
     if has(Fault::NoIntention) {
         let mut entry = intention("allow");
@@ -80,7 +80,7 @@ fn plant_at_destination(sample: &mut SampleCluster, faults: &[Fault]) {
 }
 
 /// Plants `faults`, with the terms set for `owner`, and returns the peering with its live state.
-fn plant(sample: &mut SampleCluster, faults: &[Fault], owner: &str) -> StoredPeering {
+pub(super) fn plant(sample: &mut SampleCluster, faults: &[Fault], owner: &str) -> StoredPeering {
     let has = |fault| faults.contains(&fault);
     let mut terms = json!({"Partition": "default", "Name": owner,
         "Suspended": has(Fault::Suspended), "HideInstances": has(Fault::Withheld)});
