@@ -18,6 +18,7 @@ mod partner;
 mod report;
 mod shared_credentials;
 mod status;
+mod steps;
 
 use model::{
     PeeringState, Scope, Str, Timestamp,

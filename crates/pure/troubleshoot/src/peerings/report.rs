@@ -14,6 +14,7 @@ use model::{
 use super::{
     Findings, ReportContext,
     status::{code, effect_on_calls, is_informational, needs_action},
+    steps::{AFTER_REPAIR, describe_step, runs_here},
 };
 use crate::{
     commands::{Command, PeeringVerb, Scope},
@@ -28,8 +29,6 @@ pub(super) use quota::render_finding as render_quota;
 
 /// Maximum number of services that a report lists by name. Further services are only counted.
 pub(super) const MAX_NAMES: usize = 20;
-/// The purpose of a step that follows a repair, and is no remedy by itself.
-pub(super) const AFTER_REPAIR: &str = "After fixing the cause:";
 
 /// Rendered text of one or more findings. `summary` is printed after the peer's name and the
 /// verdict.
@@ -131,24 +130,6 @@ impl Report {
         }
         self
     }
-}
-
-/// Returns `true` if `step` runs `command` in this cluster, with any further flags.
-pub(super) fn runs_here(step: &Step, command: Command<'_>) -> bool {
-    step.credential.is_some()
-        && step.peer.is_empty()
-        && step.host.is_empty()
-        && step.command.starts_with(&command.to_string())
-}
-
-/// Formats a step as a part of a sentence.
-pub(super) fn describe_step(step: &Step) -> String {
-    let command = match step.remark.as_str() {
-        "" => format!("`{}`", step.command),
-        remark => format!("`{}` ({remark})", step.command),
-    };
-    let parts = [&step.purpose, &step.location, &command].map(String::as_str);
-    parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Merges reports. The first cause gives the summary and the steps, and the others become details.

@@ -5,11 +5,11 @@
 
 use model::peering::{Diagnosis, Finding, Step, Verdict};
 
-use super::report::{AFTER_REPAIR, describe_step, runs_here};
+use super::steps::{AFTER_REPAIR, remedy, runs_here};
 use crate::{
     basis::Basis,
     commands::Command,
-    report::{self, Code, Remedy, Status},
+    report::{self, Code, Status},
 };
 
 /// Returns the status of a peering, which is `Ok` only if it has no finding that needs attention.
@@ -72,37 +72,6 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
         finding = finding.about_peering(&diagnosis.partition, &diagnosis.name);
     }
     Some(finding.with_status(if is_broken { Status::Broken } else { Status::Warning }))
-}
-
-/// Turns the steps of the first purpose into commands. The others are alternatives, and stay text.
-/// So do all steps if they run in several places or have a placeholder.
-fn remedy(advice: Option<String>, steps: &[&Step]) -> Remedy {
-    let mut remedy = Remedy::default();
-    let mut introduction = None;
-    if let Some(first) = steps.first()
-        && steps.iter().all(|it| {
-            it.credential.is_some()
-                && (&it.peer, &it.host) == (&first.peer, &first.host)
-                && !it.command.contains(model::error_phrase::UNKNOWN_PEER_NAME)
-        })
-    {
-        let own =
-            steps.iter().take_while(|it| it.purpose.is_empty() || it.purpose == first.purpose);
-        // A remark between two commands is something that the operator does by hand.
-        let is_manual = !first.remark.is_empty() && own.clone().count() > 1;
-        if !is_manual {
-            let credential = own.clone().filter_map(|it| it.credential).max().unwrap_or_default();
-            remedy.set_received(own.map(|it| it.command.clone()).collect(), credential);
-            remedy.peer.clone_from(&first.peer);
-            remedy.host.clone_from(&first.host);
-            let is_place = |it: &str| matches!(it, "" | "Here:") || it.starts_with("On ");
-            introduction = (!is_place(&first.purpose)).then(|| first.purpose.clone());
-        }
-    }
-    let others = steps.iter().skip(remedy.commands().len()).map(|it| describe_step(it) + ".");
-    let sentences: Vec<String> = advice.into_iter().chain(others).chain(introduction).collect();
-    remedy.text = sentences.join(" ");
-    remedy
 }
 
 /// Returns the word that follows the peer's name in `consul peering doctor`: the verdict if that
