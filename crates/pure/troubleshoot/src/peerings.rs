@@ -192,7 +192,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     if let Some(reason) = input.observed.write_failure.clone() {
         let report = Report::new("this cluster's leader cannot write".into())
             .with_detail(format!("Error: {reason}."))
-            .with_step("Here:", Command::Doctor, "shows each server's disk");
+            .with_step_in("", Command::Doctor, "shows each server's disk");
         found.add_with_remedy(Finding::CannotWrite { reason }, true, report);
     }
     if let Some(Finding::CompetingDialers { reason }) = &input.observed.competing_dialers {

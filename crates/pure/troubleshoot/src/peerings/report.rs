@@ -14,10 +14,10 @@ use model::{
 use super::{
     Findings, ReportContext,
     status::{code, effect_on_calls, is_informational, needs_action},
-    steps::{AFTER_REPAIR, describe_step, runs_here},
+    steps::{AFTER_REPAIR, describe_step, from_remedy, place},
 };
 use crate::{
-    commands::{Command, PeeringVerb, Scope},
+    commands::{Command, PeeringVerb},
     report,
 };
 
@@ -46,22 +46,7 @@ impl Report {
 
     /// Renders a finding of the trace or of a proxy in its own words.
     pub(super) fn of(finding: &report::Finding) -> Self {
-        let remedy = &finding.remedy;
-        let purpose = match (remedy.host.as_str(), remedy.peer.as_str()) {
-            ("", "") => "Here:".to_owned(),
-            ("", place) | (place, "") => format!("On {place}:"),
-            (host, peer) => format!("On {host} in {peer}:"),
-        };
-        let step = |command: &String| Step {
-            purpose: purpose.clone(),
-            command: command.clone(),
-            peer: remedy.peer.clone(),
-            host: remedy.host.clone(),
-            credential: Some(remedy.credential),
-            ..Step::default()
-        };
-        let this = Command::Peering { verb: PeeringVerb::Doctor, scope: Scope::NONE, name: "" };
-        let steps = remedy.commands().iter().map(step).filter(|it| !runs_here(it, this)).collect();
+        let steps = from_remedy(&finding.remedy);
         Self { steps, ..Self::new(finding.summary.clone()).with_lines(finding.details()) }
     }
 
@@ -96,8 +81,7 @@ impl Report {
 
     /// Adds a step that runs in `peer`, or here if that is empty.
     pub(super) fn with_step_in(self, peer: &str, command: Command<'_>, remark: &str) -> Self {
-        let purpose = if peer.is_empty() { "Here:".to_owned() } else { format!("On {peer}:") };
-        self.with_step(&purpose, command, remark).in_peer(peer)
+        self.with_step(&place("", peer), command, remark).in_peer(peer)
     }
 
     /// Records that the last step runs in `peer`, which its purpose already says.

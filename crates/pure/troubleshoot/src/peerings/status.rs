@@ -3,12 +3,11 @@
 //! Scripts depend on the verdict and on its exit code, so an inconclusive finding changes neither.
 //! It does change what an operator is shown.
 
-use model::peering::{Diagnosis, Finding, Step, Verdict};
+use model::peering::{Diagnosis, Finding, Verdict};
 
-use super::steps::{AFTER_REPAIR, remedy, runs_here};
+use super::steps::to_remedy;
 use crate::{
     basis::Basis,
-    commands::Command,
     report::{self, Code, Status},
 };
 
@@ -62,12 +61,9 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
     };
     let advice = code(worst).advice();
     let evidence = diagnosis.details.iter().filter(|it| **it != advice).cloned();
-    let steps: Vec<&Step> =
-        diagnosis.steps.iter().filter(|it| !runs_here(it, Command::Doctor)).collect();
-    let is_general =
-        diagnosis.details.contains(&advice) || steps.iter().all(|it| it.purpose == AFTER_REPAIR);
+    let is_advised = diagnosis.details.contains(&advice);
     let mut finding = report::Finding::new(code(worst), summary).evidence_lines(evidence);
-    finding.remedy = remedy(is_general.then_some(advice), &steps);
+    finding.remedy = to_remedy(&diagnosis.steps, advice, is_advised);
     if finding.code == Code::TermsEnding {
         finding = finding.about_peering(&diagnosis.partition, &diagnosis.name);
     }

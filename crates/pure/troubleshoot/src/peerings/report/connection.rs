@@ -124,7 +124,7 @@ pub(in crate::peerings) fn render_finding(
         Finding::StreamLost { address, reason } => {
             Report::new(format!("the stream to {address} keeps failing: {reason}"))
                 .with_detail("Its server is reachable, but the stream cannot be opened or closes immediately.")
-                .with_step("Here:", Command::Monitor, "logs each connection attempt")
+                .with_step_in("", Command::Monitor, "logs each connection attempt")
                 .with_step_in(peer, context.remote_command(PeeringVerb::Doctor, ""), "shows the peer's diagnosis")
         }
         Finding::DialerDisconnected => render_absent_dialer(context),
@@ -186,7 +186,7 @@ fn render_absent_dialer(context: &ReportContext<'_>) -> Report {
             "{peer} is not connected: the mesh gateway on {nodes} is down"
         ))
         .with_detail("The peer dials the servers through it. Repair it, and the peer reconnects.")
-        .with_step("Here:", Command::Proxies, "gives the cause");
+        .with_step_in("", Command::Proxies, "gives the cause");
     }
     Report::new(format!("{peer} is not connected"))
         .with_detail("The peer is the dialer, so the cause can only be diagnosed there.")
