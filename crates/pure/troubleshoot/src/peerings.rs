@@ -223,29 +223,25 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     // Put the caveat in the summary, because the details of a peering without findings are printed
     // only on request.
     let caveat = calls.caveat.filter(|_| verdict == Verdict::Ok && found.inconclusive.is_empty());
-    let (Report { mut summary, mut details, steps }, mut findings) = report::render(verdict, found);
+    let (mut report, mut findings) = report::render(verdict, found);
     if let Some(call) = outage.and_then(|_| calls::during_outage(input))
         && findings.first().map(code) != Some(code(&call))
     {
         findings.insert(0, call);
     }
-    summary.extend(caveat.map(|it| format!(", {it}")));
+    report.summary.extend(caveat.map(|it| format!(", {it}")));
+    let details = &mut report.details;
     details.extend(calls.line);
     let gateways = tunnel.iter().flat_map(tunnels::describe);
     details.extend(gateways.filter(|line| !details.contains(line)).collect::<Vec<_>>());
     let mut diagnosis = Diagnosis {
-        name: peering.name.clone().into(),
-        partition: peering.partition.clone(),
-        verdict,
-        summary,
-        details,
-        steps,
         findings,
         state: Some(peering.state),
         addresses: input.row.dial_addresses().to_vec(),
         broken_for_ms: context.broken_for_ms,
         imported,
         exported,
+        ..report.into_diagnosis(&peering.partition, peering.name.as_shared(), verdict)
     };
     // The details of a faulty peering are also shown to joined hosts, which may not read terms.
     if outage.is_none() && finding(&diagnosis).is_none() {
@@ -349,28 +345,14 @@ pub fn diagnose_unknown_peer(
         _ => format!("{names} are exported to it, but there is no such peering{hint}"),
     });
     let generate = peering_command(store, PeeringVerb::GenerateToken, partition, name);
-    let Report { summary, details, steps } = match meant {
+    let report = match meant {
         Some(peer) => with_export_steps(report, store, partition, &services, peer),
         None => report.with_step("To create the peering:", generate, ""),
     };
     let exported = services.iter().map(instances::shown).collect();
-    Diagnosis {
-        name: name.clone(),
-        partition: partition.clone(),
-        verdict: Verdict::Missing,
-        summary,
-        details,
-        steps,
-        findings: vec![Finding::ExportedToUnknownPeer {
-            exported,
-            suggestion: meant.map(Str::from),
-        }],
-        state: None,
-        addresses: Vec::new(),
-        broken_for_ms: None,
-        imported: Vec::new(),
-        exported: Vec::new(),
-    }
+    let suggestion = meant.map(Str::from);
+    let findings = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
+    Diagnosis { findings, ..report.into_diagnosis(partition, name, Verdict::Missing) }
 }
 
 /// Returns the findings about the peering's state and its connection to the peer.

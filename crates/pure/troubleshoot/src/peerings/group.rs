@@ -68,18 +68,5 @@ pub fn diagnose_group(partition: &Str, name: &Str, mut members: Vec<Diagnosis>) 
     } else {
         Verdict::Impaired
     };
-    Diagnosis {
-        name: name.clone(),
-        partition: partition.clone(),
-        verdict,
-        summary: report.summary,
-        details: report.details,
-        steps: Vec::new(),
-        findings,
-        state: None,
-        addresses: Vec::new(),
-        broken_for_ms: None,
-        imported: Vec::new(),
-        exported: Vec::new(),
-    }
+    Diagnosis { findings, ..report.into_diagnosis(partition, name, verdict) }
 }

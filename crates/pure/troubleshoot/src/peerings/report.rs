@@ -8,7 +8,7 @@ use std::fmt;
 
 use model::{
     Elapsed, Str,
-    peering::{Finding, Freshness, ServiceHealth, Step, Verdict},
+    peering::{Diagnosis, Finding, Freshness, ServiceHealth, Step, Verdict},
 };
 
 use super::{
@@ -98,6 +98,24 @@ impl Report {
             step.location = if peer.is_empty() { "here".to_owned() } else { format!("on {peer}") };
         }
         self.in_peer(peer)
+    }
+
+    /// Returns a diagnosis without the state, addresses and services of a peering.
+    pub(super) fn into_diagnosis(self, partition: &Str, name: &Str, verdict: Verdict) -> Diagnosis {
+        Diagnosis {
+            name: name.clone(),
+            partition: partition.clone(),
+            verdict,
+            summary: self.summary,
+            details: self.details,
+            steps: self.steps,
+            findings: Vec::new(),
+            state: None,
+            addresses: Vec::new(),
+            broken_for_ms: None,
+            imported: Vec::new(),
+            exported: Vec::new(),
+        }
     }
 
     /// Appends `other`, skipping duplicates. The steps of another cause become details.
