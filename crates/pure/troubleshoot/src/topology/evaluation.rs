@@ -1,5 +1,6 @@
 //! Evaluates a call. The traffic that the proxies observe decides its state. The catalog, the
-//! config entries, the proxies' status and the peerings supply the reasons.
+//! config entries, the proxies' status and the peerings supply findings, each with its effect on
+//! this call as its status. `Reason::of` maps a finding to a state and a label.
 //!
 //! Without recent traffic, the best result means only that no known fact prevents the call, not
 //! that the call works. Any fact that is missing or hidden makes such a call unknown.
@@ -10,7 +11,7 @@ use model::{PeeringState, mesh::traffic::FlowState};
 
 use self::CallState::{Available, Blocked, Broken, Degraded, Unknown};
 use super::{
-    calls::{Call, DeliveryFault, Gateway},
+    calls::{Call, DeliveryFault},
     directory::Presence,
     proxies::ProxyFault,
 };
@@ -50,7 +51,7 @@ pub struct CallContext<'a> {
     pub is_peering_degraded: bool,
 }
 
-/// One fact about a call.
+/// A finding as the topology shows it.
 #[derive(Clone, Debug)]
 pub struct Reason {
     pub state: CallState,
@@ -58,16 +59,35 @@ pub struct Reason {
     /// The cause in at most two words, for the graph.
     pub label: &'static str,
     pub text: String,
-    /// `false` if successful calls cannot disprove it, because those that it fails are not counted.
-    is_observable: bool,
 }
 
-fn reason(state: CallState, code: Code, text: impl Into<String>) -> Reason {
-    Reason { state, label: label(&code, state), code, text: text.into(), is_observable: true }
+impl Reason {
+    fn of(call: &Call, finding: Finding) -> Self {
+        let Finding { code, status, summary, evidence, remedy, .. } = finding;
+        let is_blocked = status == Status::Broken && is_denial(&code) && !is_attempted(call);
+        let state = if is_blocked { Blocked } else { state_of(call, status) };
+        let peer = remedy.peer;
+        let summary = if peer.is_empty() { summary } else { format!("in {peer}: {summary}") };
+        Self { state, label: label(&code, state), code, text: paragraph(&summary, &evidence) }
+    }
 }
 
-fn unknown(text: impl Into<String>) -> Reason {
-    reason(Unknown, Code::DestinationUnchecked, text)
+/// Returns `true` for a cause that is no fault unless the call is attempted.
+fn is_denial(code: &Code) -> bool {
+    code.group() == Group::Intention
+        || matches!(code, Code::PeeringMissing | Code::PeeringDown | Code::PeeringEnded)
+        || matches!(code, Code::TermsSuspended | Code::TermsEnded | Code::ExportMissing)
+}
+
+const fn state_of(call: &Call, status: Status) -> CallState {
+    match status {
+        Status::Ok => Available,
+        Status::Warning => Degraded,
+        Status::Unknown => Unknown,
+        // A fault of a failover target affects no call yet.
+        Status::Broken if matches!(call.origin, Origin::Failover(_)) => Degraded,
+        Status::Broken => Broken,
+    }
 }
 
 fn label(code: &Code, state: CallState) -> &'static str {
@@ -96,7 +116,7 @@ fn label(code: &Code, state: CallState) -> &'static str {
         Code::IntentionJwt => "Needs JWT",
         Code::IntentionNotChecked => "Peer decides",
         Code::Instances => "Check warns",
-        _ if state == Unknown => "Unknown",
+        _ if state == Unknown && code.group() != Group::Proxy => "Unknown",
         Code::LocalGatewayUnhealthy | Code::GatewayDown if state == Broken => "Gateway down",
         Code::LocalGatewayUnhealthy | Code::GatewayDown => "Gateway fault",
         Code::SidecarDown | Code::ApplicationDown | Code::NodeDown | Code::EndpointsUnhealthy
@@ -117,30 +137,15 @@ fn label(code: &Code, state: CallState) -> &'static str {
 /// Returns the reasons for the call's state. The first determines it, and a call without any is
 /// available.
 pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
-    let mut reasons = Vec::new();
-    if call.source.service.peer.is_local() {
-        reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
-        reasons.extend(source_reason(call));
-        reasons.extend(call.source.outbound_extensions.iter().map(|names| {
-            let text = format!("The source's proxy runs {names}, which can refuse calls.");
-            reason(Unknown, Code::ExtensionOutbound, text)
-        }));
-    }
-    if let Origin::BrokenChain(error) = &call.origin {
-        let text = format!("The upstream has no route: {error}.");
-        reasons.push(reason(Broken, Code::RouteInvalid, text));
-    }
+    let reason = |finding| Reason::of(call, finding);
     let decision = authorization(call, context.allows_by_default);
-    // The route of an API gateway can require a JWT although the intention does not.
-    if call.needs_jwt && decision.as_ref().is_none_or(|it| it.code != Code::IntentionJwt) {
-        reasons.push(reason(Unknown, Code::IntentionJwt, "Some or all requests need a valid JWT."));
-    }
-    let causes: Vec<Reason> = call.causes.iter().map(|hop| of_hop(call, hop)).collect();
-    let mut symptoms = symptoms(call, context);
+    let mut reasons: Vec<_> = source(call, decision.as_ref()).into_iter().map(reason).collect();
+    let causes: Vec<_> = call.causes.iter().map(advised).map(reason).collect();
+    let mut symptoms: Vec<_> = fallback(call, context).into_iter().map(reason).collect();
     symptoms.retain(|it| it.state == Unknown || causes.iter().all(|cause| cause.state > it.state));
     // The export precedes the destination's health on the path, and the intentions follow it.
     let position = if call.verdict == Verdict::NotExported { 0 } else { symptoms.len() };
-    symptoms.splice(position..position, decision);
+    symptoms.splice(position..position, decision.map(reason));
     reasons.extend(causes.into_iter().chain(symptoms));
     apply_recent_calls(call, &mut reasons);
     // Sort blocking reasons first, so that a denied, unused call is shown as blocked. The reasons
@@ -155,58 +160,38 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons
 }
 
-fn of_hop(call: &Call, hop: &Finding) -> Reason {
-    let state = match hop.code {
-        Code::PeeringMissing
-        | Code::PeeringDown
-        | Code::PeeringEnded
-        | Code::TermsSuspended
-        | Code::TermsEnded => denial(call),
-        _ if hop.is_broken() && hop.code.group() == Group::Intention => denial(call),
-        _ => state_of(call, hop.status),
-    };
-    let place = if hop.remedy.peer.is_empty() {
-        String::new()
-    } else {
-        format!("in {}: ", hop.remedy.peer)
-    };
-    let summary = place + &hop.summary;
-    reason(state, hop.code.clone(), paragraph(&summary, &hop.details()))
-}
-
-fn subject(call: &Call) -> Subject {
-    let (from, to) = (&call.source.service, &call.destination.service);
-    let mut subject = Subject::between(&from.flow_end(), &to.flow_end());
-    // The names of a flow's ends are case-folded.
-    subject.destination.name = to.name.clone();
-    subject.source.service.name =
-        if from.is_hidden() { "a hidden service".into() } else { from.name.clone() };
-    subject
+/// Returns `false` for a proxy's known fault. Successful calls cannot disprove it, because the
+/// calls that it fails are not counted.
+fn is_observable(call: &Call, reason: &Reason) -> bool {
+    let ends = [&call.source.proxy_fault, &call.destination.proxy_fault];
+    let mut faults = call.gateways.iter().map(|it| &it.proxy_fault).chain(ends).flatten();
+    !faults.any(|it| it.status != Status::Unknown && it.code() == reason.code)
 }
 
 /// Lets the observed calls overrule the predictions in `reasons`.
 fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     let Some(recent) = &call.recent else { return };
     if recent.overrules_predictions && !call.source.service.is_wildcard() {
-        reasons.retain(|it| it.state != Unknown || !it.is_observable);
+        reasons.retain(|it| it.state != Unknown || !is_observable(call, it));
     } else if recent.state == FlowState::Succeeding {
         reasons.retain(|it| it.code != Code::IntentionNotChecked);
     }
     if recent.is_succeeding {
         // Calls succeed, so downgrade each predicted fault. It becomes unknown, not OK, because the
-        // calls may precede the fault or use open connections. Keep a proxy's fault, because a call
-        // that does not reach the source's proxy is not counted.
-        for predicted in reasons.iter_mut().filter(|it| it.state == Broken && it.is_observable) {
+        // calls may precede the fault or use open connections.
+        for predicted in
+            reasons.iter_mut().filter(|it| it.state == Broken && is_observable(call, it))
+        {
             predicted.state = Unknown;
             predicted.text += " The latest calls still succeeded.";
         }
     }
     if matches!(recent.tolerated_denial, Some(Status::Ok | Status::Warning)) {
         let is_from_peer = !call.source.service.peer.is_local();
-        let is_denial = |code: &Code| {
+        let is_tolerated = |code: &Code| {
             *code == Code::IntentionDenied || (is_from_peer && code.group() == Group::Intention)
         };
-        for denied in reasons.iter_mut().filter(|it| it.state == Broken && is_denial(&it.code)) {
+        for denied in reasons.iter_mut().filter(|it| it.state == Broken && is_tolerated(&it.code)) {
             denied.state = Degraded;
         }
     }
@@ -232,39 +217,12 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
         text = if is_repeated { explanation } else { format!("{text} {explanation}") };
     }
     let code = recent.cause.as_ref().map_or(Code::TrafficFailing, |it| it.code.clone());
-    reasons.insert(position, Reason { label, ..reason(state, code, text) });
+    reasons.insert(position, Reason { state, code, label, text });
 }
 
-/// Describes the health that the page shows for each part of the path. It decides if no cause is as
-/// severe, for example because ACLs hide the cause, or the server runs release 0.5.0.
-fn symptoms(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
-    let name = context.destination;
-    let of_fault = |code, it: &DeliveryFault| {
-        reason(state_of(call, it.status), code, paragraph(&it.summary, &it.details))
-    };
-    let mut reasons = Vec::from_iter(peering(call, context));
-    reasons.extend(call.quota_fault.iter().map(|it| of_fault(Code::PeeringQuotaExceeded, it)));
-    if call.destination.has_stale_health {
-        let text = format!("An agent of {name} cannot sync, so its health is stale.");
-        reasons.push(reason(Degraded, Code::HealthStale, text));
-    }
-    reasons.extend(call.gateways.iter().flat_map(|it| gateway_reasons(call, it)));
-    if !call.destination.service.is_hidden() {
-        reasons.extend(destination_reason(call, context));
-    }
-    reasons.extend(call.delivery_faults.iter().map(|it| of_fault(Code::EndpointsDegraded, it)));
-    reasons.extend(call.peer_decision.iter().flat_map(|it| &it.faults).map(|it| of_hop(call, it)));
-    for subset in &call.empty_subsets {
-        let text = format!(
-            "The subset {subset} has no healthy instance. Compare its Filter with the instances."
-        );
-        reasons.push(reason(Degraded, Code::RouteEmptySubset, text));
-    }
-    if call.may_hide_sidecars {
-        reasons.push(unknown(format!("ACLs may hide the sidecars of {name}.")));
-    }
-    reasons.extend(call.destination.proxy_fault.iter().map(|it| receiver_reason(call, it)));
-    reasons
+/// Formats a finding's summary as a sentence, followed by its details.
+fn paragraph(summary: &str, details: &[String]) -> String {
+    details.iter().fold(sentence(summary), |text, line| text + " " + line)
 }
 
 /// Returns `true` if the source declares or makes the call, rather than being permitted to.
@@ -274,26 +232,56 @@ fn is_attempted(call: &Call) -> bool {
         || (has_calls && !call.source.service.is_wildcard())
 }
 
-/// Returns the state for a fault. A fault of a failover target affects no call yet.
-const fn fault(call: &Call) -> CallState {
-    if matches!(call.origin, Origin::Failover(_)) { Degraded } else { Broken }
+/// Adds the effect and the remedy of a cause to its evidence, which is all that a page shows.
+fn advised(cause: &Finding) -> Finding {
+    let mut finding = cause.clone();
+    finding.evidence = cause.details();
+    finding
 }
 
-/// Returns the state for the status of a hop in a trace.
-const fn state_of(call: &Call, status: Status) -> CallState {
-    match status {
-        Status::Ok => Available,
-        Status::Warning => Degraded,
-        Status::Unknown => Unknown,
-        Status::Broken => fault(call),
+fn unknown(summary: impl Into<String>) -> Finding {
+    Finding::new(Code::DestinationUnchecked, summary)
+}
+
+fn subject(call: &Call) -> Subject {
+    let (from, to) = (&call.source.service, &call.destination.service);
+    let mut subject = Subject::between(&from.flow_end(), &to.flow_end());
+    // The names of a flow's ends are case-folded.
+    subject.destination.name = to.name.clone();
+    subject.source.service.name =
+        if from.is_hidden() { "a hidden service".into() } else { from.name.clone() };
+    subject
+}
+
+/// Returns the findings about the source and its route. `decision` is the [`authorization`].
+fn source(call: &Call, decision: Option<&Finding>) -> Vec<Finding> {
+    let source = &call.source;
+    let mut found = Vec::new();
+    if source.service.peer.is_local() {
+        let status = |it: &ProxyFault| if it.is_total { Status::Broken } else { Status::Warning };
+        found.extend(source.proxy_fault.iter().map(|it| proxy(it, status(it))));
+        let own = health("the source", source.presence, Code::SourceMissing);
+        found.extend(own.and_then(|own| match source.presence {
+            Presence::Absent if !is_attempted(call) => Some(unknown(own.summary)),
+            Presence::Hidden => Some(own),
+            _ => own.is_broken().then(|| own.with_status(Status::Warning)),
+        }));
+        found.extend(source.outbound_extensions.iter().map(|names| {
+            let summary = format!("the source's proxy runs {names}, which can refuse calls");
+            Finding::new(Code::ExtensionOutbound, summary)
+        }));
     }
+    if let Origin::BrokenChain(error) = &call.origin {
+        found.push(Finding::new(Code::RouteInvalid, format!("the upstream has no route: {error}")));
+    }
+    // The route of an API gateway can require a JWT although the intention does not.
+    if call.needs_jwt && decision.is_none_or(|it| it.code != Code::IntentionJwt) {
+        found.push(Finding::new(Code::IntentionJwt, "some or all requests need a valid JWT"));
+    }
+    found
 }
 
-fn denial(call: &Call) -> CallState {
-    if is_attempted(call) { fault(call) } else { Blocked }
-}
-
-fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
+fn authorization(call: &Call, allows_by_default: bool) -> Option<Finding> {
     let from = &call.source.service;
     let to = &call.destination.service;
     Some(match call.verdict {
@@ -302,33 +290,91 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
         | Verdict::NoPermissionAllows
         | Verdict::EveryRequestDenied => {
             let hop = subject(call).intention_hop(call.verdict, allows_by_default, call.needs_jwt);
-            return (hop.status != Status::Ok).then(|| of_hop(call, &hop));
+            return (hop.status != Status::Ok).then(|| advised(&hop));
         }
         Verdict::NotExported => {
             let consumer = if from.peer.is_local() { &*from.partition } else { &*from.peer };
-            let text = format!("{} is not exported to {consumer}.", to.name);
-            reason(denial(call), Code::ExportMissing, text)
+            Finding::new(Code::ExportMissing, format!("{} is not exported to {consumer}", to.name))
         }
-        Verdict::NotInMesh if is_attempted(call) => of_hop(call, &subject(call).absence_hop(true)),
+        Verdict::NotInMesh if is_attempted(call) => advised(&subject(call).absence_hop(true)),
         // Peers can resolve a service without a sidecar, and connect to it directly.
         Verdict::NotInMesh => {
-            let summary = subject(call).absence_hop(true).summary;
-            let text = format!("{summary}. Intentions do not apply to direct connections.");
-            reason(Unknown, Code::SidecarMissing, text)
+            let hop = subject(call).absence_hop(true).with_status(Status::Unknown);
+            hop.evidence("Intentions do not apply to direct connections.")
         }
         Verdict::Elsewhere if call.origin == Origin::Linked || call.peer_decision.is_some() => {
             return None;
         }
-        Verdict::Elsewhere if to.is_query => unknown("The prepared query selects the destination."),
+        Verdict::Elsewhere if to.is_query => unknown("the prepared query selects the destination"),
         Verdict::Elsewhere => {
-            let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
-            reason(Unknown, Code::IntentionNotChecked, text)
+            let summary = format!("the intentions of {}{} decide", to.peer, to.datacenter);
+            Finding::new(Code::IntentionNotChecked, summary)
         }
-        Verdict::Hidden => unknown("The decision needs service:read on the destination."),
+        Verdict::Hidden => unknown("the decision needs service:read on the destination"),
     })
 }
 
-fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
+/// Describes the health that the page shows for each part of the path. It decides if no cause is as
+/// severe, for example because ACLs hide the cause, or the server runs release 0.5.0.
+fn fallback(call: &Call, context: &CallContext<'_>) -> Vec<Finding> {
+    let name = context.destination;
+    let of_fault = |code, fault: &DeliveryFault| {
+        let finding = Finding::new(code, &fault.summary).with_status(fault.status);
+        finding.evidence_lines(fault.details.clone())
+    };
+    // A receiving proxy's fault is at most a warning, because one that has stopped also fails its
+    // checks, which is a separate finding.
+    let is_inconclusive = call.delivery_faults.iter().any(|it| it.status == Status::Unknown);
+    let receiver = if is_inconclusive { Status::Unknown } else { Status::Warning };
+    let mut found = Vec::from_iter(peering(call, context));
+    found.extend(call.quota_fault.iter().map(|it| of_fault(Code::PeeringQuotaExceeded, it)));
+    if call.destination.has_stale_health {
+        let summary = format!("an agent of {name} cannot sync, so its health is stale");
+        found.push(Finding::new(Code::HealthStale, summary));
+    }
+    for gateway in &call.gateways {
+        let name = format!("a {}", gateway.role.label());
+        found.extend(health(&name, gateway.presence, Code::GatewayDown));
+        found.extend(gateway.proxy_fault.iter().map(|it| proxy(it, receiver)));
+    }
+    found.extend(destination(call, context));
+    found.extend(call.delivery_faults.iter().map(|it| of_fault(Code::EndpointsDegraded, it)));
+    found.extend(call.peer_decision.iter().flat_map(|it| &it.faults).map(advised));
+    for subset in &call.empty_subsets {
+        let summary = format!("the subset {subset} has no healthy instance");
+        let finding = Finding::new(Code::RouteEmptySubset, summary).with_status(Status::Warning);
+        found.push(finding.evidence("Compare its Filter with the instances."));
+    }
+    if call.may_hide_sidecars {
+        found.push(unknown(format!("ACLs may hide the sidecars of {name}")));
+    }
+    found.extend(call.destination.proxy_fault.iter().map(|it| proxy(it, receiver)));
+    found
+}
+
+/// Describes the instances of the source, a gateway or the destination, unless all get calls.
+fn health(name: &str, presence: Presence, code: Code) -> Option<Finding> {
+    let summary = match (presence, presence.status()) {
+        (Presence::Untracked, _) | (_, Status::Ok) => return None,
+        (_, Status::Unknown) => {
+            return Some(unknown(format!("the health of {name} needs service:read and node:read")));
+        }
+        (Presence::Absent, _) => format!("no instance of {name} is registered"),
+        (_, Status::Broken) => format!("no instance of {name} is healthy"),
+        (_, Status::Warning) => format!("{name} has failing checks"),
+    };
+    Some(Finding::new(code, summary).with_status(presence.status()))
+}
+
+/// Describes the fault of a service's proxies, which has `status` if it is known.
+fn proxy(fault: &ProxyFault, status: Status) -> Finding {
+    match fault.status {
+        Status::Unknown => unknown(&fault.summary),
+        _ => Finding::new(fault.code(), &fault.summary).with_status(status),
+    }
+}
+
+fn peering(call: &Call, context: &CallContext<'_>) -> Option<Finding> {
     let peer = call.peer()?;
     let state = context.peering;
     let is_outbound = call.source.service.peer.is_local();
@@ -345,110 +391,42 @@ fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
     let facts = PeeringFacts { state, is_visible, trouble, names: Vec::new(), has_instances };
     let to = &call.destination.service;
     let hop = check(&Target::new(peer, to.tenancy(), &to.name), &facts);
-    (hop.status != Status::Ok).then(|| of_hop(call, &hop))
+    (hop.status != Status::Ok).then(|| advised(&hop))
 }
 
-fn gateway_reasons(call: &Call, gateway: &Gateway) -> Vec<Reason> {
-    let name = gateway.role.label();
-    let health = match gateway.presence {
-        Presence::Absent => Some(reason(
-            fault(call),
-            Code::LocalGatewayUnhealthy,
-            format!("No {name} is registered."),
-        )),
-        presence if presence.is_down() => {
-            Some(reason(fault(call), Code::GatewayDown, format!("No {name} is healthy.")))
-        }
-        presence if presence.status() == Status::Warning => {
-            Some(reason(Degraded, Code::GatewayDown, format!("A {name} has a failing check.")))
-        }
-        Presence::Hidden => Some(unknown(format!("ACLs may hide a {name}."))),
-        Presence::Known { .. } | Presence::Untracked => None,
-    };
-    let status = gateway.proxy_fault.iter().map(|it| receiver_reason(call, it));
-    health.into_iter().chain(status).collect()
-}
-
-/// Describes a fault in the status of the proxies that receive the call.
-///
-/// The call is at worst degraded, because a proxy that has stopped also fails its checks, which is
-/// a separate reason. The call's state is unknown if one of its `delivery_faults` is inconclusive.
-fn receiver_reason(call: &Call, fault: &ProxyFault) -> Reason {
-    let mut found = proxy_reason(fault, Degraded);
-    if call.delivery_faults.iter().any(|it| it.status == Status::Unknown) {
-        found.state = Unknown;
-    }
-    found
-}
-
-/// Formats a finding's summary as a sentence, followed by its details.
-fn paragraph(summary: &str, details: &[String]) -> String {
-    details.iter().fold(sentence(summary), |text, line| text + " " + line)
-}
-
-/// Converts a fault of a service's proxies to a reason. `total` is the call's state if the fault
-/// affects all of the proxies.
-fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
-    let text = paragraph(&fault.summary, &[]);
-    match fault.status {
-        Status::Unknown => unknown(text),
-        _ => {
-            let state = if fault.is_total { total } else { Degraded };
-            let code = fault.code.clone().unwrap_or(Code::ProxyUnverified);
-            Reason { is_observable: false, ..reason(state, code, text) }
-        }
-    }
-}
-
-fn source_reason(call: &Call) -> Option<Reason> {
-    let down = |text| Some(reason(Degraded, Code::SourceMissing, text));
-    match call.source.presence {
-        Presence::Known { healthy: 0, .. } => down("No instance of the source is healthy."),
-        Presence::Absent if is_attempted(call) => down("No instance of the source is registered."),
-        Presence::Absent => Some(unknown("No instance of the source is registered.")),
-        Presence::Hidden => Some(unknown("The source needs service:read and node:read.")),
-        Presence::Known { .. } | Presence::Untracked => None,
-    }
-}
-
-fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
+fn destination(call: &Call, context: &CallContext<'_>) -> Option<Finding> {
     let name = context.destination;
     let to = &call.destination.service;
     let is_stale =
         !to.peer.is_local() && context.peering.is_some_and(|it| it != PeeringState::Active);
-    let down = |code, text: String| Some(reason(fault(call), code, text));
-    match call.destination.current_presence(is_stale) {
-        Presence::Absent if to.is_remote() => down(
+    Some(match call.destination.current_presence(is_stale) {
+        _ if to.is_hidden() => return None,
+        Presence::Absent if to.is_remote() => Finding::new(
             Code::ImportMissing,
-            format!("No instance of {name} is imported from {}{}.", to.peer, to.datacenter),
+            format!("no instance of {name} is imported from {}{}", to.peer, to.datacenter),
         ),
-        Presence::Absent => Some(of_hop(call, &subject(call).absence_hop(false))),
-        presence if presence.is_down() => {
-            down(Code::EndpointsUnhealthy, format!("No instance of {name} is healthy."))
+        Presence::Absent => advised(&subject(call).absence_hop(false)),
+        Presence::Untracked if to.is_wildcard() => {
+            unknown("a more specific intention, the export and the health of each service decide")
         }
-        presence @ Presence::Known { status, .. }
-            if presence.status() == Status::Warning || status == Health::Critical =>
-        {
-            Some(reason(Degraded, Code::EndpointsDegraded, format!("{name} has failing checks.")))
+        Presence::Untracked if !to.is_remote() && !to.is_query => {
+            unknown(format!("the addresses of {name} are outside the catalog"))
+        }
+        presence if presence.status() != Status::Ok => {
+            return health(name, presence, Code::EndpointsUnhealthy);
+        }
+        Presence::Known { status: Health::Critical, .. } => {
+            Finding::new(Code::EndpointsDegraded, format!("{name} has failing checks"))
         }
         Presence::Known { status: Health::Warning, .. } => {
-            let text = format!("A check of {name} warns, but every instance gets calls.");
-            Some(reason(Available, Code::Instances, text))
+            let summary = format!("a check of {name} warns, but every instance gets calls");
+            Finding::new(Code::Instances, summary)
         }
         // Missing checks matter only without a reply from the peer, which knows more about its
         // instances than the imported checks show.
         Presence::Known { status: Health::Unchecked, .. } if call.peer_decision.is_none() => {
-            Some(unknown(format!("{name} has no health checks.")))
+            unknown(format!("{name} has no health checks"))
         }
-        Presence::Hidden => {
-            Some(unknown(format!("The health of {name} needs service:read and node:read.")))
-        }
-        Presence::Untracked if to.is_wildcard() => Some(unknown(
-            "A more specific intention, the export and the health of each service decide.",
-        )),
-        Presence::Untracked if !to.is_remote() && !to.is_query => {
-            Some(unknown(format!("The addresses of {name} are outside the catalog.")))
-        }
-        Presence::Known { .. } | Presence::Untracked => None,
-    }
+        _ => return None,
+    })
 }

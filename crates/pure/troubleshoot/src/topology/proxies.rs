@@ -88,6 +88,10 @@ pub struct ProxyFault {
 }
 
 impl ProxyFault {
+    pub(super) fn code(&self) -> Code {
+        self.code.clone().unwrap_or(Code::ProxyUnverified)
+    }
+
     pub(super) fn of(proxies: impl IntoIterator<Item = ProxyRow>) -> Option<Self> {
         // Ignore the finding about an unsupported setting: if the setting protects traffic, the
         // listener is closed, which is another finding. The exception is an API gateway, on which
