@@ -8,6 +8,9 @@
 //! The token of a team that runs a partition or a namespace gets the servers' state in the same
 //! way, but reads the mesh with its own permissions. Neither learns of another partition.
 
+#[cfg(test)]
+mod tests;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
