@@ -1,6 +1,7 @@
-//! The mesh's part of `consul doctor`: the calls that fail or would fail, grouped by root cause.
+//! Parts of `consul doctor`: failing calls grouped by root cause, and who may read a finding.
 
 pub mod causes;
 pub mod harm;
 pub mod unobserved;
 pub mod unreported;
+pub mod visibility;

@@ -1,12 +1,13 @@
 //! Findings, which every diagnostic endpoint and command reports.
 
+pub(crate) mod audience;
 mod code;
 mod encoding;
 mod prose;
 mod remedy;
 mod status;
 
-use model::{Scope, Timestamp};
+use model::{Scope, Str, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::Command;
@@ -44,6 +45,9 @@ pub struct Finding {
     pub remedy: Remedy,
     /// The peering whose end is near. Other findings have none.
     pub peering: Option<Box<Scope>>,
+    /// The partition of the subject, if it need not be that of the reporting agent and is known.
+    /// Unused beside `peering`, which has its own.
+    pub partition: Option<Str>,
 }
 
 impl Finding {

@@ -77,6 +77,7 @@ impl AgentReport {
             finding.remedy.text = bound(&found.remedy.text).unwrap_or_default();
             finding.effect = bound(&found.effect).unwrap_or_default();
             finding.since = found.since;
+            finding.partition = found.partition.as_deref().map(|it| one_line(it).into());
             finding.evidence.extend(found.evidence.iter().take(MAX_DETAILS).filter_map(&mut bound));
             if found.remedy.host == name {
                 finding = finding.on_host(name);

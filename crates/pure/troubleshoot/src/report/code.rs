@@ -1,8 +1,8 @@
 //! The table of findings, which declares every [`Code`].
 //!
-//! A row has the variant, its released text, its statuses, its meaning and, unless it is always OK,
-//! its remedy. The first status is the default. Meanings and remedies are Markdown, with links
-//! relative to `docs/reference/findings.md`, which is generated from them.
+//! A row has the variant, its released text, its statuses, its audience as `Extent/Detail`, its
+//! meaning and, unless it is always OK, its remedy. The first status is the default. Meanings and
+//! remedies are Markdown, with links relative to the generated `docs/reference/findings.md`.
 
 mod remedies;
 #[macro_use]
@@ -12,11 +12,15 @@ use std::{cmp::Ordering, fmt};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::status::Status;
+use super::{
+    audience::{Detail, Extent},
+    status::Status,
+};
 
 macro_rules! declare {
     ($($section:literal {
-        $($name:ident $text:literal $($status:ident)|+, $meaning:literal $(, $remedy:expr)?;)*
+        $($name:ident $text:literal $($status:ident)|+, $extent:ident / $detail:ident,
+            $meaning:literal $(, $remedy:expr)?;)*
     })*) => {
         /// The condition that a finding reports. Scripts match on its text, `hop.condition`. A
         /// check that passed has the name of its hop alone.
@@ -50,6 +54,7 @@ macro_rules! declare {
                 match self {
                     $($(Self::$name => &Row {
                         statuses: &[$(Status::$status),+],
+                        audience: Some((Extent::$extent, Detail::$detail)),
                         meaning: $meaning,
                         remedy: ($($remedy,)? "",).0,
                     },)*)*
@@ -64,12 +69,14 @@ table!(declare);
 
 struct Row {
     statuses: &'static [Status],
+    audience: Option<(Extent, Detail)>,
     meaning: &'static str,
     remedy: &'static str,
 }
 
 const UNLISTED: Row = Row {
     statuses: &[Status::Unknown, Status::Ok, Status::Warning, Status::Broken],
+    audience: None,
     meaning: "",
     remedy: "",
 };
@@ -111,6 +118,11 @@ impl Code {
     pub fn permits(&self, status: Status) -> bool {
         self.statuses().contains(&status)
             || (status == Status::Unknown && self.statuses().contains(&Status::Broken))
+    }
+
+    /// Returns `None` for an unlisted code.
+    pub(crate) const fn audience(&self) -> Option<(Extent, Detail)> {
+        self.row().audience
     }
 
     pub const fn meaning(&self) -> &'static str {

@@ -51,7 +51,7 @@ impl From<Finding> for Encoded {
             host: finding.remedy.host,
             credential: Some(finding.remedy.credential).filter(|it| *it != Credential::Unknown),
             peering: finding.peering.as_ref().map(|it| it.peer.clone()),
-            partition: finding.peering.map(|it| it.partition),
+            partition: finding.peering.map(|it| it.partition).or(finding.partition),
         }
     }
 }
@@ -66,10 +66,12 @@ impl From<Encoded> for Finding {
             commands: encoded.commands,
             credential: encoded.credential.unwrap_or_default(),
         };
+        let partition = encoded.partition.clone().filter(|_| encoded.peering.is_none());
         let names = encoded.partition.zip(encoded.peering);
         let peering = names.map(|(partition, peer)| Box::new(Scope { partition, peer }));
+        let evidence = Vec::new();
         let mut finding =
-            Self { code, status, summary, effect, since, evidence: Vec::new(), remedy, peering };
+            Self { code, status, summary, effect, since, evidence, remedy, peering, partition };
         // The table's remedy is not stored, so that it follows a later change of code or status.
         let general = finding.advice();
         details.retain(|line| Some(line) != general.as_ref());

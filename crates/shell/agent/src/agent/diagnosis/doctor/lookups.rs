@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dns::{Cluster, ParsedName};
 use futures_util::future::{BoxFuture, join_all};
-use model::{Tenancy, peering::UNREACHABLE_HOST, tenancy::DEFAULT};
+use model::{Str, Tenancy, peering::UNREACHABLE_HOST, tenancy::DEFAULT};
 use server::{ReadOptions, RpcError};
 use state::query::{PreparedQueryResolve, QueryLookupError};
 use tokio::time::{Instant, timeout_at};
@@ -59,7 +59,24 @@ pub(super) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
 fn failing(agent: &Agent, name: &FailingName, cause: &str) -> Finding {
     let node = agent.local().node().node.as_str();
     let text = one_line(&name.labels.join("."));
-    Finding::new(Code::DnsFailing, format!("DNS on node {node} has no answer for {text}: {cause}"))
+    let summary = format!("DNS on node {node} has no answer for {text}: {cause}");
+    let labels = own_labels(agent, &name.labels).unwrap_or_default();
+    let names = name.labels.iter().chain(&name.alias).map(String::as_str);
+    let partition = partition_of(&labels, names, &agent.local().node().partition);
+    Finding { partition, ..Finding::new(Code::DnsFailing, summary) }
+}
+
+/// Returns the partition that the `labels` before the domain select on an agent of `own`. Returns
+/// `None` if the `quoted` name or its alias has a further keyword `ap`, which may name another.
+pub(super) fn partition_of<'a>(
+    labels: &[&str],
+    quoted: impl Iterator<Item = &'a str>,
+    own: &str,
+) -> Option<Str> {
+    let named = dns::parse(labels, true).and_then(|it| it.location()?.partition.clone());
+    let keywords = quoted.flat_map(|it| it.split('.')).filter(|it| it.eq_ignore_ascii_case("ap"));
+    (keywords.count() == usize::from(named.is_some()))
+        .then(|| named.as_deref().unwrap_or(own).into())
 }
 
 /// Describes a name by its replies alone. Returns `None` if they show no fault.
@@ -220,8 +237,8 @@ async fn explain(
             hop.is_broken() && hop.code.group() != Group::Reach && !is_stray
         })?,
     };
-    let summary = failing(agent, &name, &cause.summary).summary;
-    Some(cause.restated(Code::DnsFailing, summary))
+    let Finding { code, summary, partition, .. } = failing(agent, &name, &cause.summary);
+    Some(Finding { partition, peering: None, ..cause.restated(code, summary) })
 }
 
 #[test]

@@ -27,35 +27,13 @@ use state::{
 };
 use troubleshoot::{
     cluster::agents::{AgentReport, Outcome},
-    report::{Code, Finding, Status},
+    doctor::visibility::{self, Role},
+    report::{Finding, Status},
 };
 
 use super::require_read;
 use crate::Agent;
 
-/// The first parts of the codes whose warnings a host's token may read. The other warnings name
-/// weak settings, tokens, or the services of any partition.
-const HOST_TOPICS: [&str; 13] = [
-    "agent",
-    "agent-ca",
-    "backup",
-    "ca",
-    "certificate",
-    "disk",
-    "dns",
-    "failure",
-    "gossip",
-    "join",
-    "limits",
-    "proxy",
-    "upstream",
-];
-/// The first parts of the codes whose findings can name the agents of any partition.
-const MEMBER_TOPICS: [&str; 3] = ["failure", "gossip", "join"];
-/// The first parts of the codes whose faults on a server affect every partition.
-const SHARED_TOPICS: [&str; 6] = ["agent-ca", "ca", "certificate", "disk", "limits", "server"];
-/// The first parts of the codes about the calls and lookups that pass through an agent's node.
-const CALL_TOPICS: [&str; 3] = ["dns", "proxy", "upstream"];
 /// Replaces the error of a connection to a member. A host can announce a member at any address, and
 /// the error would show whether that port is open.
 const HIDDEN_ERROR: &str = "a host's token may not read the error";
@@ -192,7 +170,7 @@ impl Viewer {
 
     /// Reduces the report of the agent `name` of `partition`, unless the viewer is an operator.
     pub(super) fn reduce(&self, partition: &str, name: &str, report: &mut AgentReport) {
-        if self.team.is_some() {
+        if let Some(team) = &self.team {
             report.acl_settings = None;
             report.denies_calls_by_default = None;
             for error in report.unreachable_servers.values_mut() {
@@ -204,57 +182,14 @@ impl Viewer {
                 divergence.error = None;
             }
             let findings = std::mem::take(&mut report.findings);
-            report.findings = self.select(partition, name, report.raft.is_some(), findings);
+            let role = team.role(name);
+            report.findings = role.select(partition, name, report.raft.is_some(), findings);
         }
-    }
-
-    fn select(
-        &self,
-        partition: &str,
-        name: &str,
-        is_server: bool,
-        mut findings: Vec<Finding>,
-    ) -> Vec<Finding> {
-        if self.confined().is_none() {
-            return for_host(name, findings, None);
-        }
-        let is_own = self.sees_partition(partition);
-        if is_own && self.is_host() {
-            // These count across partitions. The survey of the mesh has the viewer's share.
-            findings.retain(|it| it.code != Code::FailurePeering && topic(it) != "dataplane");
-            return for_host(name, findings, Some(partition));
-        }
-        // The findings may concern any namespace, so a fault leaves the team's health unknown.
-        let withheld = |status| self.hidden(status, &format!("{name} has findings"));
-        if is_server {
-            findings.retain(Finding::is_broken);
-            let affects_calls =
-                is_own && findings.iter().any(|it| CALL_TOPICS.contains(&topic(it)));
-            findings.retain(|it| SHARED_TOPICS.contains(&topic(it)));
-            let shared = findings.into_iter().map(|it| shared_fault(name, it.code));
-            return shared.chain(affects_calls.then(|| withheld(Status::Unknown))).collect();
-        }
-        if !is_own || findings.is_empty() {
-            return Vec::new();
-        }
-        let tenancy = Tenancy::of_partition(partition);
-        let names = Names::One(name.into());
-        let read = Permission { resource: Resource::Agent, access: Access::Read, names, tenancy };
-        if self.rules().is_some_and(|rules| rules.allows(&read)) {
-            return findings;
-        }
-        let is_minor = matches!(Status::of(&findings), Status::Ok | Status::Warning);
-        vec![withheld(if is_minor { Status::Warning } else { Status::Unknown })]
     }
 
     /// Returns the finding that stands for those which the viewer may not read.
     pub(super) fn hidden(&self, status: Status, subject: &str) -> Finding {
-        if self.is_host() {
-            return hidden(status, subject);
-        }
-        Finding::new(Code::DoctorHidden, format!("{subject} that this token may not read"))
-            .with_status(status)
-            .fix("Ask the partition's administrator or the operator to run consul doctor.")
+        visibility::hidden(self.is_host(), status, subject)
     }
 
     /// Hides the reason why a server is unreachable, unless the viewer is an operator.
@@ -301,6 +236,21 @@ impl Team {
         Some(Self { tenancy, grant: Grant::Host { namespaces, has_neighbors } })
     }
 
+    /// Returns the role in which the team reads the findings of the agent `name`.
+    fn role(&self, name: &str) -> Role<'_> {
+        let partition = &*self.tenancy.partition;
+        match &self.grant {
+            Grant::Host { has_neighbors, .. } => Role::Host(has_neighbors.then_some(partition)),
+            Grant::Rules(rules) => {
+                let tenancy = Tenancy::of_partition(partition);
+                let names = Names::One(name.into());
+                let read =
+                    Permission { resource: Resource::Agent, access: Access::Read, names, tenancy };
+                Role::Team { partition, reads_agent: rules.allows(&read) }
+            }
+        }
+    }
+
     /// Returns the team of a token that runs its own partition or namespace.
     fn with_rules(tenancy: Tenancy, rules: &Arc<Authorizer>) -> Option<Self> {
         let services = Permission {
@@ -323,55 +273,6 @@ fn operator_read(tenancy: Tenancy) -> Permission {
         names: Names::Unnamed,
         tenancy,
     }
-}
-
-fn topic(finding: &Finding) -> &str {
-    finding.code.as_str().split('.').next().unwrap_or_default()
-}
-
-/// Describes a server's fault in the words of the table, which name nothing.
-fn shared_fault(server: &str, code: Code) -> Finding {
-    let summary = format!("server {server} has a fault: {}", Finding::from(code.clone()).summary);
-    Finding::new(code, summary).with_status(Status::Broken).fix("Tell the cluster's operator.")
-}
-
-/// Returns `true` if a finding of an agent of `partition` can describe another partition.
-fn may_name_neighbor(finding: &Finding, partition: &str) -> bool {
-    // The summary quotes the name of the lookup, which the agent's DNS token may be able to trace.
-    let summary = finding.summary.to_lowercase();
-    let labels = || summary.split('.');
-    let is_foreign =
-        labels().zip(labels().skip(1)).any(|(name, keyword)| keyword == "ap" && name != partition);
-    MEMBER_TOPICS.contains(&topic(finding)) || finding.code == Code::DnsFailing && is_foreign
-}
-
-/// Reduces the findings of an agent. `partition` is the host's, if there are others.
-fn for_host(name: &str, findings: Vec<Finding>, partition: Option<&str>) -> Vec<Finding> {
-    let mut shown = Vec::new();
-    let mut withheld = None;
-    for finding in findings {
-        let topic = topic(&finding);
-        let is_hidden = partition.is_some_and(|it| may_name_neighbor(&finding, it));
-        // The evidence of a lasting failure quotes the log, whatever its status.
-        if !is_hidden && finding.is_broken() && topic != "failure" {
-            shown.push(finding);
-        } else if !is_hidden && HOST_TOPICS.contains(&topic) {
-            // Start from a new finding, so that a field is hidden unless it is copied here.
-            let bare = Finding::new(finding.code, finding.summary).with_status(finding.status);
-            let host = if finding.remedy.host == name { name } else { "" };
-            shown.push(bare.in_peer(finding.remedy.peer).on_host(host));
-        } else {
-            withheld = Some(finding.status.worse(withheld.unwrap_or(Status::Ok)));
-        }
-    }
-    shown.extend(withheld.map(|status| hidden(status, &format!("{name} has findings"))));
-    shown
-}
-
-/// Returns the finding that stands for those which a host's token may not read.
-fn hidden(status: Status, subject: &str) -> Finding {
-    let summary = format!("{subject} that a host's token may not read");
-    Finding::new(Code::DoctorHidden, summary).with_status(status)
 }
 
 #[cfg(test)]
@@ -418,58 +319,8 @@ fn call_without_a_local_end_belongs_to_the_default_namespace() {
 }
 
 #[test]
-fn host_sees_faults_but_neither_logs_nor_weak_settings() {
-    let finding = |code: Code| {
-        Finding::new(code, "summary")
-            .effect("private")
-            .since(model::Timestamp(1))
-            .evidence("private")
-            .fix("private")
-            .on_host("private")
-            .command(troubleshoot::commands::Command::Monitor)
-    };
-    let all = [Code::CaCannotSign, Code::FailureReload, Code::SettingsXdsExposed];
-    let shown = for_host("s1", all.map(finding).to_vec(), None);
-    let codes: Vec<_> = shown.iter().map(|it| (it.code.as_str(), it.status)).collect();
-    let expected = [
-        ("ca.cannot-sign", Status::Broken),
-        ("failure.reload", Status::Warning),
-        ("doctor.hidden", Status::Warning),
-    ];
-    assert_eq!(codes, expected);
-    assert_eq!(shown[0], finding(Code::CaCannotSign));
-    assert_eq!(shown[1], Finding::new(Code::FailureReload, "summary"));
-    assert_eq!(shown[2], hidden(Status::Warning, "s1 has findings"));
-
-    let broken = |it: Finding| vec![it.with_status(Status::Broken).on_host("s1")];
-    let shown = for_host("s1", broken(finding(Code::FailureConnections)), None);
-    assert_eq!(shown, broken(Finding::new(Code::FailureConnections, "summary")));
-}
-
-#[test]
-fn host_reads_the_faults_of_only_its_partition() {
-    let frozen = Finding::new(Code::ProxyFrozen, "private");
-    let all = [Code::ProxyFrozen, Code::FailurePeering, Code::DataplaneFailing];
-    let all = || all.iter().map(|code| Finding::new(code.clone(), "private")).collect();
-    assert_eq!(host_of(DEFAULT, true).select(DEFAULT, "s1", true, all()), [frozen]);
-    let finance = host_of("finance", true);
-    assert_eq!(finance.mesh_reader(), Caller::PartitionReader("finance".into()));
-    for is_server in [false, true] {
-        assert!(finance.select(DEFAULT, "s1", is_server, all()).is_empty());
-    }
-    let fault = vec![Finding::new(Code::CaCannotSign, "private")];
-    let shown = finance.select(DEFAULT, "s1", true, fault);
-    assert!(shown[0].is_broken() && !shown[0].summary.contains("private"));
-    for (code, summary, is_shown) in [
-        (Code::DnsFailing, "api.service.consul", true),
-        (Code::DnsFailing, "api.service.finance.ap.consul", true),
-        (Code::DnsFailing, "api.service.default.ap.consul", false),
-        (Code::DnsFailing, "api.finance.ap.service.default.ap.consul", false),
-        (Code::GossipUndecryptable, "10.0.0.9", false),
-    ] {
-        let shown = finance.select("finance", "c1", false, vec![Finding::new(code, summary)]);
-        assert_eq!(shown[0].code != Code::DoctorHidden, is_shown, "{summary}");
-    }
+fn host_reads_the_mesh_of_only_its_partition() {
+    assert_eq!(host_of("finance", true).mesh_reader(), Caller::PartitionReader("finance".into()));
 }
 
 #[test]
@@ -493,18 +344,4 @@ fn team_is_a_token_that_runs_its_partition_or_namespace() {
         .map(|(partition, namespace)| FlowEnd::new(&local, partition, namespace, "api"))
         .map(|end| billing.sees_service(&end));
     assert_eq!(seen, [true, false, false]);
-
-    let on_servers = viewer_of(team(DEFAULT, "billing", write));
-    for is_server in [false, true] {
-        let findings = vec![Finding::new(Code::ProxyFrozen, "private")];
-        let expected = on_servers.hidden(Status::Unknown, "n1 has findings");
-        assert_eq!(on_servers.select(DEFAULT, "n1", is_server, findings), [expected]);
-    }
-
-    let rules = format!("{write}\n{}", write.replace("service", "agent"));
-    let administrator = viewer_of(team("finance", DEFAULT, &rules));
-    for (viewer, code) in [(billing, Code::DoctorHidden), (administrator, Code::ProxyFrozen)] {
-        let findings = vec![Finding::new(Code::ProxyFrozen, "private")];
-        assert_eq!(viewer.select("finance", "c1", false, findings)[0].code, code);
-    }
 }

@@ -6,13 +6,10 @@ use model::{
     Timestamp,
     acl::{DefaultPolicy, Rules},
 };
-use troubleshoot::{
-    cluster::agents::RaftView,
-    commands::Command,
-    report::{Code, Finding, Status},
-};
+use troubleshoot::{cluster::agents::RaftView, commands::Command, report::Code};
 
 use super::*;
+use crate::agent::diagnosis::doctor::lookups::partition_of;
 
 const LEGEND: &str = "\
 # What each viewer gets of the findings that an agent reports about itself.
@@ -153,7 +150,12 @@ fn record_codes(text: &mut String, viewers: &[(&str, Viewer)]) {
 
 fn record_lookups(text: &mut String, viewers: &[(&str, Viewer)]) {
     for (name, alias) in LOOKUPS {
-        let found = results(viewers, |_, _| Some(lookup(name, alias)));
+        let labels: Vec<&str> = name.split('.').collect();
+        let labels = labels.strip_suffix(&["consul"]).unwrap_or_default();
+        let found = results(viewers, |own, _| {
+            let partition = partition_of(labels, std::iter::once(name).chain(alias), own);
+            Some(Finding { partition, ..lookup(name, alias) })
+        });
         let alias = alias.map(|it| format!(", an alias of {it}")).unwrap_or_default();
         writeln!(text, "\ndns.failing for {name}{alias}\n{found}").unwrap();
     }
