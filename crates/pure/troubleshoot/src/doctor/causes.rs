@@ -423,7 +423,7 @@ impl Causes {
             let is_specific =
                 is_at_destination(&it.finding) || it.finding.code.group() == Group::Sidecar;
             is_down
-                && !it.finding.code.as_str().starts_with("terms.")
+                && it.finding.code.group() != Group::Terms
                 && !is_specific
                 && it.calls.iter().all(crosses)
         };
@@ -438,7 +438,7 @@ impl Causes {
                     || it.finding.code.group() == Group::Tunnel)
         };
         if let Some(effect) = effects.iter().find(names_outage)
-            && cause.finding.code.as_str().starts_with("peering.")
+            && cause.finding.code.group() == Group::Peering
         {
             cause.finding.remedy.text = cause.finding.advice().unwrap_or_default();
             cause.finding.code.clone_from(&effect.finding.code);
