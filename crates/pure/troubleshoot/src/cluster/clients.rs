@@ -25,8 +25,12 @@ pub struct ClientSurvey {
     pub error: Option<String>,
 }
 
-/// Part of the summary about an agent that may just have stopped.
-pub(crate) const NO_RESPONSE: &str = "is alive in gossip, but does not respond to";
+impl ClientSurvey {
+    /// Returns the names of the agents that did not respond, and so may just have stopped.
+    pub fn unreachable(&self) -> Vec<String> {
+        self.probes.iter().filter(|it| it.is_unreachable()).map(|it| it.name.clone()).collect()
+    }
+}
 
 /// Returns the finding that is shown in place of an agent's own, if the caller lacks `agent:read`.
 pub fn hidden(name: &str) -> Finding {
@@ -80,7 +84,7 @@ fn silence(probe: &Probe, server: &str) -> Option<Finding> {
                 .on_host(name),
         ),
         Outcome::Unreachable(cause) => {
-            let summary = format!("{name} {NO_RESPONSE} {server}");
+            let summary = format!("{name} is alive in gossip, but does not respond to {server}");
             let remedy = format!(
                 "If it still runs, allow TCP from {server} to its gossip port (ports.serf_lan, \
                  8301)."

@@ -11,6 +11,7 @@ use proptest::prelude::*;
 
 use super::{
     agents::{AgentReport, Outcome, RaftProblem, RaftServer, RaftView},
+    clients::ClientSurvey,
     pool::{FailedMember, KeySpread, KeySurvey, Keys},
     *,
 };
@@ -538,5 +539,22 @@ fn only_the_newest_comparison_reports_differences_without_a_majority() {
     for states in [b"aaa", b"aa-", b"---"] {
         set_comparison(&mut facts, 0, 8, states);
         assert_eq!(diagnose(&facts).findings, []);
+    }
+}
+
+#[test]
+fn unchecked_client_agent_is_a_warning_only_if_it_is_unreachable() {
+    let cause = "c1 is alive in gossip, but does not respond to s1";
+    for (outcome, expected) in [
+        (Outcome::Unreachable(cause.to_owned()), Status::Warning),
+        (Outcome::Rejected(cause.to_owned()), Status::Unknown),
+    ] {
+        let probe = Probe { node_id: String::new(), name: "c1".to_owned(), address: None, outcome };
+        let survey = ClientSurvey { server: "s1".to_owned(), probes: vec![probe], error: None };
+        let findings = clients::findings(&survey, "s1");
+        let leader = Some("s1".to_owned());
+        let mut report = ClusterReport { leader, findings, ..ClusterReport::default() };
+        crate::doctor::harm::settle_agents(&mut report, &survey.unreachable());
+        assert_eq!(Status::of(&report.findings), expected);
     }
 }

@@ -12,7 +12,7 @@ use super::causes::{Call, service_of};
 pub use crate::basis::Basis;
 use crate::{
     basis::{RECONNECT_TIME, at_most_warning},
-    cluster::{ClusterReport, clients::NO_RESPONSE, gaps::is_gap},
+    cluster::{ClusterReport, gaps::is_gap},
     pairs::PairTraffic,
     proxies::ProxyReport,
     report::{Code, Finding, Status},
@@ -128,7 +128,7 @@ impl ProxyUsage {
 
 /// Lowers the findings about absent agents while there is a leader. The calls that fail without
 /// those agents have findings of their own.
-pub fn settle_agents(report: &mut ClusterReport) {
+pub fn settle_agents(report: &mut ClusterReport, unreachable_clients: &[String]) {
     let Some(leader) = &report.leader else { return };
     // Writes may fail if the server that does not respond is the leader.
     if report.servers.iter().any(|it| it.name == *leader && it.status.exit_code() != 0) {
@@ -137,7 +137,7 @@ pub fn settle_agents(report: &mut ClusterReport) {
     for finding in &mut report.findings {
         let is_absence = match finding.code {
             Code::ServerUnreachable => true,
-            Code::AgentNotChecked => finding.summary.contains(NO_RESPONSE),
+            Code::AgentNotChecked => unreachable_clients.contains(&finding.remedy.host),
             Code::GossipNotChecked => !is_gap(finding),
             _ => false,
         };

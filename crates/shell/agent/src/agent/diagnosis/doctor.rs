@@ -258,24 +258,29 @@ async fn attempt(
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);
     let has_agent_ca = agent.startup_config().agent_ca.is_some();
+    let unreachable = clients.unreachable();
     let facts =
         ClusterFacts { agent: name, probes, pool, running, empty_servers, has_agent_ca, clients };
     let members = agent.pool().members();
     let members: Vec<_> = members.values().map(|member| &**member).collect();
     let mut report = cluster::removed::diagnose(facts, &removals, &members);
     report.scope = viewer.scope();
-    Ok((with_mesh(report, mesh), is_electing))
+    Ok((with_mesh(report, mesh, &unreachable), is_electing))
 }
 
 /// Adds the survey of the mesh. Without one, it removes the agents' own findings about calls.
-fn with_mesh(mut report: ClusterReport, mesh: Option<MeshSurvey>) -> ClusterReport {
+fn with_mesh(
+    mut report: ClusterReport,
+    mesh: Option<MeshSurvey>,
+    unreachable_clients: &[String],
+) -> ClusterReport {
     if let Some(MeshSurvey { mut findings, calls }) = mesh {
         // A missing leader explains the other gaps, but the skipped calls must be mentioned.
         let is_skip =
             |it: &Finding| it.code == Code::MeshNotChecked && it.status == Status::Unknown;
         findings
             .retain(|finding| report.leader.is_some() || finding.is_broken() || is_skip(finding));
-        harm::settle_agents(&mut report);
+        harm::settle_agents(&mut report, unreachable_clients);
         causes::fold_into_frozen(&mut report.findings, &mut findings);
         report.findings.extend(findings);
         report.calls = calls;
@@ -397,7 +402,7 @@ async fn has_leader(agent: &Agent) -> bool {
 #[test]
 fn report_without_a_leader_says_that_the_calls_were_skipped() {
     let survey = MeshSurvey::unchecked(Status::Unknown, "there is no leader");
-    let report = with_mesh(cluster::unverified("n1", Outage::NoServers), Some(survey));
+    let report = with_mesh(cluster::unverified("n1", Outage::NoServers), Some(survey), &[]);
     assert!(report.leader.is_none());
     assert!(
         report
