@@ -84,6 +84,8 @@ impl std::fmt::Debug for DiagnosisInput<'_> {
 pub struct Observations {
     /// Without it, no changes are listed.
     pub requester: Option<crate::changes::Requester>,
+    /// `true` if the report of an outage must not list the imports that are still served.
+    pub hides_imports: bool,
     /// The reason why the local leader cannot write.
     pub write_failure: Option<String>,
     pub peer_cannot_write: bool,
@@ -178,6 +180,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         broken_for_ms,
         freshness: live.and_then(|live| live.freshness),
         now: input.now,
+        hides_imports: input.observed.hides_imports,
         imported: &imported,
         exported: &exported,
     };
@@ -311,6 +314,7 @@ struct ReportContext<'a> {
     broken_for_ms: Option<u64>,
     freshness: Option<Freshness>,
     now: Timestamp,
+    hides_imports: bool,
     imported: &'a [ServiceHealth],
     exported: &'a [ServiceHealth],
 }

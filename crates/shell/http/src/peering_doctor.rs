@@ -33,6 +33,7 @@ pub(crate) async fn request(agent: &Agent, partition: Str, name: PeerName) -> Di
         is_dns_denied: dns != DnsAccess::Allowed,
         // The DNS port is open by default, but many clusters never use it.
         is_dns_required: dns == DnsAccess::None && agent::has_served_dns(agent.metrics()),
+        hides_imports: false,
         skips_export_dials: false,
         time_limit_ms: None,
         requester: None,

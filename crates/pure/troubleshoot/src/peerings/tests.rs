@@ -185,6 +185,21 @@ fn suggested_commands(diagnosis: &Diagnosis) -> Vec<&str> {
 }
 
 #[test]
+fn outage_can_omit_only_the_line_that_lists_the_imports() {
+    for failure in [
+        Finding::ConnectionRefused { address: ADDRESS.into() },
+        Finding::UnknownToPeer { address: ADDRESS.into() },
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.import("private", "passing");
+        let mut expected = fixture.diagnose_dial_failure(failure.clone());
+        assert_eq!(expected.details.extract_if(.., |it| it.contains("private")).count(), 1);
+        fixture.observed.hides_imports = true;
+        assert_eq!(fixture.diagnose_dial_failure(failure), expected);
+    }
+}
+
+#[test]
 fn distinguishes_connection_refused_from_timeout() {
     let mut fixture = Fixture::new();
     fixture.import("web", "passing");

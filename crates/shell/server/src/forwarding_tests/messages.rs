@@ -80,6 +80,7 @@ async fn peering_and_mesh_operations_survive() {
             default_allow: true,
             is_dns_denied: false,
             is_dns_required: false,
+            hides_imports: false,
             skips_export_dials: false,
             time_limit_ms: None,
             requester: None,

@@ -25,7 +25,7 @@ pub(super) fn imports_notice(
 ) -> Option<String> {
     let names = context.imported.iter().map(|service| &*service.name);
     let count = names.len();
-    if count == 0 {
+    if count == 0 || context.hides_imports {
         return None;
     }
     let peer = context.peer;
@@ -107,7 +107,7 @@ pub(in crate::peerings) fn render_finding(
             Report::new(format!("{peer} no longer recognizes this peering"))
                 .with_detail("It is reachable, but the peering was deleted there while this server was disconnected, or an older snapshot was restored.")
                 .with_detail("If it restores one that has the peering, the stream resumes without a new token.")
-                .with_detail(describe_remaining_imports(context)),
+                .with_lines(describe_remaining_imports(context)),
             context,
         ),
         Finding::DeletedByPeer => {
@@ -276,10 +276,11 @@ fn with_reestablish_steps(report: Report, context: &ReportContext<'_>) -> Report
         .with_step("To remove it:", context.local_command(PeeringVerb::Delete), "")
 }
 
-fn describe_remaining_imports(context: &ReportContext<'_>) -> String {
+fn describe_remaining_imports(context: &ReportContext<'_>) -> Option<String> {
     match join_names(context.imported.iter().map(|service| &*service.name)).as_str() {
-        "" => "No services imported from it are served here.".to_owned(),
-        names => format!("Services imported from it are still served here: {names}."),
+        "" => Some("No services imported from it are served here.".to_owned()),
+        _ if context.hides_imports => None,
+        names => Some(format!("Services imported from it are still served here: {names}.")),
     }
 }
 

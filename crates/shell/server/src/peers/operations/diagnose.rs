@@ -74,6 +74,9 @@ pub struct DiagnosePeerings {
     /// The permissions with which changes are listed. Only the leader sets them.
     #[serde(skip)]
     pub requester: Option<Requester>,
+    /// `true` for a joined host, which may not read the imports' names. Only the leader sets it.
+    #[serde(skip)]
+    pub hides_imports: bool,
 }
 
 impl DiagnosePeerings {
@@ -91,11 +94,15 @@ impl DiagnosePeerings {
         let is_own = token.tenancy().partition == self.partition;
         // A group's diagnosis lists its members, which needs `peering:read`.
         let is_group = model::peering::referenced_group(&self.name).is_some();
-        (is_own && !is_group).then_some(Self { skips_export_dials: true, ..self })
+        (is_own && !is_group).then_some(Self {
+            skips_export_dials: true,
+            hides_imports: true,
+            ..self
+        })
     }
 
     /// Keeps only the faults of the peering itself. Its services and calls belong to any namespace,
-    /// and `consul doctor` gives a host its own.
+    /// and `consul doctor` gives a host its own. The request must be from [`Self::for_host`].
     pub(crate) fn reduce_for_host(diagnosis: &mut Diagnosis) {
         let status = troubleshoot::peerings::status(diagnosis);
         let is_connected = matches!(diagnosis.verdict, Verdict::Ok | Verdict::Impaired);
@@ -108,11 +115,6 @@ impl DiagnosePeerings {
                 vec![Finding::ExportedToUnknownPeer { exported: Vec::new(), suggestion: None }];
         } else if !is_connected {
             diagnosis.findings.retain(|it| !matches!(it, Finding::CallsFailed { .. }));
-            // Remove the lines that list the imports which are still served.
-            if let Some(first) = diagnosis.imported.first() {
-                let starts = [',', '.'].map(|end| format!(": {}{end}", first.name));
-                diagnosis.details.retain(|line| !starts.iter().any(|it| line.contains(it)));
-            }
         } else if let Some(fault) = fault {
             // The text of all findings is merged, so it is kept or replaced as a whole.
             if !diagnosis.findings.iter().all(names_no_service) {
@@ -369,6 +371,7 @@ impl Probes<'_> {
             write_failure: peerings.replica.write_failure(),
             peer_cannot_write: link.is_some_and(|link| link.peer_cannot_write),
             requester: self.params.requester.clone(),
+            hides_imports: self.params.hides_imports,
             is_dns_denied: self.params.is_dns_denied,
             is_dns_required: self.params.is_dns_required,
             dials,
@@ -478,7 +481,6 @@ fn fault_of_a_peering_reveals_no_service_to_a_host() {
     for (verdict, findings) in [
         (Verdict::Impaired, vec![Finding::PeerCannotWrite, import()]),
         (Verdict::Impaired, vec![import()]),
-        (Verdict::Broken, vec![Finding::StreamSilent]),
         (Verdict::Missing, vec![unknown]),
     ] {
         let full = serde_json::json!({

@@ -378,6 +378,7 @@ impl Survey<'_> {
                 is_dns_denied: false,
                 is_dns_required: false,
                 requester: None,
+                hides_imports: false,
                 skips_export_dials: self.viewer.team.is_some(),
             };
             // The leader may be another server, and the result concerns only this partition.
