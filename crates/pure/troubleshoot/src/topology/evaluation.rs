@@ -64,7 +64,7 @@ pub struct Reason {
 impl Reason {
     fn of(call: &Call, finding: Finding) -> Self {
         let Finding { code, status, summary, evidence, remedy, .. } = finding;
-        let is_blocked = status == Status::Broken && is_denial(&code) && !is_attempted(call);
+        let is_blocked = status == Status::Broken && is_denial(call, &code) && !is_attempted(call);
         let state = if is_blocked { Blocked } else { state_of(call, status) };
         let peer = remedy.peer;
         let summary = if peer.is_empty() { summary } else { format!("in {peer}: {summary}") };
@@ -73,10 +73,11 @@ impl Reason {
 }
 
 /// Returns `true` for a cause that is no fault unless the call is attempted.
-fn is_denial(code: &Code) -> bool {
+fn is_denial(call: &Call, code: &Code) -> bool {
     code.group() == Group::Intention
         || matches!(code, Code::PeeringMissing | Code::PeeringDown | Code::PeeringEnded)
-        || matches!(code, Code::TermsSuspended | Code::TermsEnded | Code::ExportMissing)
+        || matches!(code, Code::TermsSuspended | Code::TermsEnded)
+        || (*code == Code::ExportMissing && call.verdict == Verdict::NotExported)
 }
 
 const fn state_of(call: &Call, status: Status) -> CallState {
