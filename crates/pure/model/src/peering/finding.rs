@@ -1,4 +1,4 @@
-//! Structured findings of a peering diagnosis. The `peering` crate renders them as text.
+//! Structured findings of a peering diagnosis. The `troubleshoot` crate renders them as text.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
