@@ -137,6 +137,8 @@ fn define_standbys(scratch: &Scratch) -> (Datacenter, Vec<u8>) {
         .unwrap();
     assert!(saved.status.success(), "{saved:?}");
     for node in SERVERS {
+        // A restart appends to the log, whose old lines would satisfy a wait for a new one.
+        fs::remove_file(cluster.agent(node).process.log_path()).unwrap();
         cluster.kill(node);
         let data = cluster.data_dir(node);
         fs::remove_dir_all(&data).unwrap();
@@ -190,8 +192,7 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
     cluster.wait("the second standby knows Consul's server", || {
         announce(&cluster.specs[last], cluster.agent(second));
         let log = cluster.agent(second).process.log();
-        let since_start = log.rsplit("==> Starting").next().unwrap_or_default();
-        since_start.contains(&format!("EventMemberJoin: {last}")).then_some(()).ok_or(log)
+        log.contains(&format!("EventMemberJoin: {last}")).then_some(()).ok_or(log)
     });
     cluster.wait("the coordinator takes a snapshot after its rehearsal", || {
         (mock.lock().unwrap().snapshots > 2).then_some(()).ok_or_else(String::new)
