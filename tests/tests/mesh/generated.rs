@@ -10,6 +10,7 @@ mod application;
 mod caller;
 mod change;
 mod diagnosis;
+mod exception;
 mod healthy;
 mod pair;
 mod tally;
@@ -119,9 +120,7 @@ fn wait_until_working(pair: &Pair) -> Result<(), String> {
         pair.caller.wait_for_call_after(Instant::now() + TRACE_INTERVAL);
         let seen = Observation::take(pair);
         let is_working = seen.outcome == Outcome::AllSucceed
-            && [&seen.trace, &seen.doctor]
-                .iter()
-                .all(|it| it.verdict == Verdict::Ok || seen.confirms_recurrence(it, &[]));
+            && [&seen.trace, &seen.doctor].iter().all(|it| seen.counted(it).verdict == Verdict::Ok);
         if is_working { Ok(()) } else { Err(seen.to_string()) }
     })
 }

@@ -1,13 +1,14 @@
 //! Compares the verdicts of the trace and of `doctor` with the outcome of the calls around them.
 
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use product_tests::poll;
 
 use super::caller::Call;
 use super::change::Change;
 use super::diagnosis::{Diagnosis, Verdict};
+use super::exception::{self, Allowance, Exception, Facts};
 use super::pair::Pair;
 
 /// A trace is compared with the calls that end during it, or at most this long before it.
@@ -70,8 +71,7 @@ pub(super) struct Observation {
     start: Instant,
     pub(super) outcome: Outcome,
     outcome_since: Instant,
-    /// Number of runs of failed calls that the caller has seen.
-    episodes: usize,
+    facts: Facts,
     last_error: Option<String>,
     pub(super) trace: Diagnosis,
     pub(super) doctor: Diagnosis,
@@ -80,43 +80,46 @@ pub(super) struct Observation {
 impl Observation {
     pub(super) fn take(pair: &Pair) -> Self {
         let start = Instant::now();
+        let time = UNIX_EPOCH.elapsed().unwrap();
         let (trace, doctor) = std::thread::scope(|scope| {
             let doctor = scope.spawn(|| pair.doctor());
             (pair.trace(), doctor.join().unwrap())
         });
         let calls = pair.caller.wait_for_call_after(start);
         let (outcome, outcome_since) = Outcome::of(&calls, start - LOOKBACK);
-        let episodes = calls.split(|it| it.error.is_none()).filter(|it| !it.is_empty()).count();
+        let episodes = exception::episodes(&calls).iter().map(|last| start - last.end).collect();
+        let facts = Facts { time, episodes, ..pair.facts() };
         let last_error = calls.into_iter().rev().find_map(|call| call.error);
-        Self { start, outcome, outcome_since, episodes, last_error, trace, doctor }
+        Self { start, outcome, outcome_since, facts, last_error, trace, doctor }
     }
 
-    /// Returns `true` if the calls succeed, and the caller's own earlier failures were frequent and
-    /// recent enough for the report of intermittent failures that `seen` consists of, apart from
-    /// findings with an `ignored` status.
-    pub(super) fn confirms_recurrence(&self, seen: &Diagnosis, ignored: &[&str]) -> bool {
-        // The documented limits, with 10 seconds for the delay of a report.
-        let (episodes, seconds) = match seen.verdict {
-            Verdict::Warning => (3, 310),
-            Verdict::Broken => (5, 70),
-            _ => return false,
-        };
-        self.outcome == Outcome::AllSucceed
-            && self.episodes >= episodes
-            && self.start <= self.outcome_since + Duration::from_secs(seconds)
-            && seen.is_only_intermittent(ignored)
+    /// Returns `seen` without the findings that an exception ignores.
+    pub(super) fn counted(&self, seen: &Diagnosis) -> Diagnosis {
+        let succeeds = self.outcome == Outcome::AllSucceed;
+        seen.without(|it| succeeds && self.facts.exception(Allowance::Ignore, it).is_some())
     }
 
-    /// Returns `true` if only `doctor` still reports failures, and only for some of the instances.
+    /// Returns `true` if only `doctor` is still broken, and only by findings that may be late.
     fn awaits_instance(&self) -> bool {
+        let doctor = self.counted(&self.doctor);
+        let rest = doctor.without(|it| self.facts.exception(Allowance::DoctorIsLate, it).is_some());
         self.outcome == Outcome::AllSucceed
             && self.outcome.allows(self.trace.verdict)
-            && self.doctor.is_broken_only_at_some_instances()
+            && doctor.verdict == Verdict::Broken
+            && rest.verdict < Verdict::Broken
+    }
+
+    /// Returns the exception by which `doctor` only warns although all calls fail.
+    fn excused_warning(&self) -> Option<Exception> {
+        if self.outcome != Outcome::AllFail || self.doctor.verdict != Verdict::Warning {
+            return None;
+        }
+        let mut findings = self.trace.findings.iter();
+        findings.find_map(|it| self.facts.exception(Allowance::DoctorOnlyWarns, it))
     }
 
     fn agrees(&self, active: &[Change]) -> bool {
-        let recurs = self.confirms_recurrence(&self.trace, &["warning", "unknown"]);
-        (recurs || self.outcome.allows(self.trace.verdict))
+        self.outcome.allows(self.counted(&self.trace).verdict)
             && self.is_doctor_right(active)
             && self.has_one_cause(active)
     }
@@ -135,18 +138,9 @@ impl Observation {
     /// `doctor` also reports the faults that calls survive, such as a stopped server, and harmless
     /// changes that have no effect.
     fn is_doctor_right(&self, active: &[Change]) -> bool {
-        let Diagnosis { verdict, findings, .. } = &self.doctor;
-        // A change in effect may have its own warning beside the intermittent failures.
-        let ignored: &[&str] = if active.is_empty() { &[] } else { &["warning"] };
+        let Diagnosis { verdict, findings, .. } = &self.counted(&self.doctor);
         if self.outcome != Outcome::AllSucceed {
-            // A rule that names the caller is deliberate.
-            let is_denied = self.trace.problems().any(|code| code == "intention.denied");
-            // A deregistered sidecar reports no calls, so `doctor` cannot know that any fail.
-            let is_unreported = self.trace.problems().any(|code| code == "source.no-sidecar");
-            self.outcome.allows(*verdict)
-                || ((is_denied || is_unreported) && *verdict == Verdict::Warning)
-        } else if self.confirms_recurrence(&self.doctor, ignored) {
-            true
+            self.outcome.allows(*verdict) || self.excused_warning().is_some()
         } else if active.is_empty() {
             *verdict == Verdict::Ok
         } else if active.iter().any(|change| change.is_harmful) {
@@ -163,6 +157,7 @@ impl fmt::Display for Observation {
         let Self { outcome, last_error, trace, doctor, .. } = self;
         let age = self.start - self.outcome_since;
         writeln!(f, "calls: {outcome:?} for {age:.1?}, last error {last_error:?}")?;
+        writeln!(f, "ages of the episodes: {:.0?}", self.facts.episodes)?;
         write!(f, "trace: {trace}\ndoctor: {doctor}")
     }
 }
@@ -184,6 +179,9 @@ impl fmt::Display for Agreement {
         for (name, seen) in [("trace", trace), ("doctor", doctor)] {
             let codes: Vec<_> = seen.problems().collect();
             write!(f, "{name} {:?} [{}], ", seen.verdict, codes.join(" "))?;
+        }
+        if self.last.excused_warning().is_some_and(|row| row.is_defect) {
+            write!(f, "known defect, ")?;
         }
         match self.delay {
             Some(delay) => write!(f, "agreed after {:.1} s", delay.as_secs_f64()),

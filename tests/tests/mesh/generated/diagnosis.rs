@@ -16,6 +16,7 @@ pub(super) enum Verdict {
     Error,
 }
 
+#[derive(Clone)]
 pub(super) struct Diagnosis {
     pub(super) verdict: Verdict,
     pub(super) findings: Vec<Value>,
@@ -41,19 +42,25 @@ impl Diagnosis {
         }
     }
 
-    /// Returns `true` if all problems are failures that recur, as a series of faults causes them.
-    pub(super) fn is_only_intermittent(&self, ignored: &[&str]) -> bool {
-        let mut problems = self.findings.iter().filter(|finding| {
-            finding["Status"] != "ok" && ignored.iter().all(|it| finding["Status"] != *it)
-        });
-        self.problems().next().is_some()
-            && problems.all(|finding| finding.to_string().contains(" intermittent"))
+    /// Returns the diagnosis as it would be without the ignored findings.
+    pub(super) fn without(&self, is_ignored: impl Fn(&Value) -> bool) -> Self {
+        let mut rest = self.clone();
+        rest.findings.retain(|finding| !is_ignored(finding));
+        // A verdict that no finding explains must stay.
+        if self.verdict == self.worst_finding() {
+            rest.verdict = rest.worst_finding();
+        }
+        rest
     }
 
-    pub(super) fn is_broken_only_at_some_instances(&self) -> bool {
-        let mut broken = self.findings.iter().filter(|finding| finding["Status"] == "broken");
-        self.verdict == Verdict::Broken
-            && broken.all(|finding| finding.to_string().contains("Other instances succeed."))
+    fn worst_finding(&self) -> Verdict {
+        let verdicts = self.findings.iter().map(|finding| match finding["Status"].as_str() {
+            Some("ok") => Verdict::Ok,
+            Some("warning") => Verdict::Warning,
+            Some("broken") => Verdict::Broken,
+            _ => Verdict::Unknown,
+        });
+        verdicts.max().unwrap_or(Verdict::Ok)
     }
 
     pub(super) fn first_broken(&self) -> Option<&str> {

@@ -18,6 +18,7 @@ use super::application;
 use super::caller::Caller;
 use super::change::{Change, Step, merge};
 use super::diagnosis::{Diagnosis, Doctor};
+use super::exception::Facts;
 
 #[derive(Debug)]
 pub(super) struct Layout {
@@ -132,6 +133,22 @@ impl Pair {
     /// Asks the caller's cluster, which is the one that suffers.
     pub(super) fn doctor(&self) -> Diagnosis {
         self.doctor.run(&self.clusters["west"])
+    }
+
+    /// Returns the facts that follow from the layout and the changes in effect.
+    pub(super) fn facts(&self) -> Facts {
+        let rule = &self.document("east/service-intentions/api")["Sources"][0];
+        let is_tcp = self.document("east/service-defaults/api")["Protocol"]
+            .as_str()
+            .is_none_or(|it| it == "tcp");
+        Facts {
+            has_several_tcp_instances: is_tcp && self.originals.contains_key("east/service/api-2"),
+            is_caller_denied_by_name: rule["Name"] == "web"
+                && rule["Peer"] == "west"
+                && rule["Action"] == "deny",
+            is_sidecar_deregistered: self.document("west/service/web-proxy").is_null(),
+            ..Facts::default()
+        }
     }
 
     /// Fails without any effect if the step changes nothing or is rejected.
