@@ -289,6 +289,17 @@ impl Agent {
         let output = output.map(log::unwrap_output);
         output.map_err(|e| format!("cannot start {}: {e}", self.spec.binary.display()))
     }
+
+    /// Runs a command, and returns both of its outputs if it exits with `exit_code`.
+    pub fn cli_exits(&self, args: &[&str], exit_code: i32) -> Result<String, String> {
+        let Output { status, stdout, stderr } = self.cli(args)?;
+        let text = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
+        if status.code() == Some(exit_code) {
+            Ok(text)
+        } else {
+            Err(format!("expected exit code {exit_code}, found {status}:\n{text}"))
+        }
+    }
 }
 
 /// Returns a command for the binary with all inherited `CONSUL_*` variables removed.

@@ -10,6 +10,7 @@
 //! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
 //! - `mesh` runs services with sidecars and gateways, as Envoy or as the built-in proxy.
 //! - `namespace` runs a test in a network namespace of its own, and `hosts` adds hosts to it.
+//! - `diagnosis` checks a report's findings together with the command's exit code.
 //! - `link` joins two hosts by a slow, distant or lossy link.
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough` and `storm` are the long scenarios: the documented tutorial and crash recovery.
@@ -30,6 +31,7 @@ pub mod cargo_deny;
 pub mod clients;
 pub mod cluster;
 pub mod containers;
+pub mod diagnosis;
 pub mod dig;
 pub mod dns;
 pub mod ecosystem;

@@ -156,13 +156,25 @@ impl Host {
     /// Repeats a line until it succeeds and its standard output contains `text`.
     #[track_caller]
     pub fn eventually(&self, line: &str, text: &str) -> String {
-        let outcome = poll::until(TIMEOUT, || match self.run(line) {
-            Output { code: Some(0), stdout, .. } if stdout.contains(text) => Ok(stdout),
-            output => Err(output.text()),
+        self.eventually_exits(line, 0, text)
+    }
+
+    /// Repeats a line until it exits with `exit_code` and its standard output contains `text`.
+    #[track_caller]
+    pub fn eventually_exits(&self, line: &str, exit_code: i32, text: &str) -> String {
+        let outcome = poll::until(TIMEOUT, || {
+            let output = self.run(line);
+            let is_expected = output.code == Some(exit_code) && output.stdout.contains(text);
+            if is_expected { Ok(output.stdout) } else { Err(output) }
         });
         match outcome {
             Ok(stdout) => stdout,
-            Err(last) => panic!("`{line}` on {} never printed {text:?}:\n{last}", self.name),
+            Err(last) => panic!(
+                "`{line}` on {} never printed {text:?} with exit code {exit_code}, found {:?}:\n{}",
+                self.name,
+                last.code,
+                last.text()
+            ),
         }
     }
 

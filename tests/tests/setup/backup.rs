@@ -2,12 +2,18 @@
 
 use std::fs;
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host};
 
 const DATA: &str = ".local/share/consul";
 const BACKUPS: &str = ".local/share/consul/backups";
 const TOKEN_FILE: &str = ".config/consul/tokens/management.token";
 const EVERY_SECOND: &str = r#"backup { interval = "1s" retain = 3 }"#;
+
+#[track_caller]
+fn wait_for_no_backup_finding(host: &Host, doctor: &str) {
+    host.eventually(&format!("{doctor} >report && ! grep backup report"), "");
+}
 
 fn management_token(host: &Host) -> String {
     fs::read_to_string(host.home.join(TOKEN_FILE)).unwrap().trim().to_owned()
@@ -183,13 +189,14 @@ fn backups_survive_faults_which_doctor_reports() {
         follower.join(&tokens[0]);
         client.join(&tokens[1]);
         let token = management_token(&leader);
-        let doctor = format!("consul doctor -token {token}; true");
+        let doctor = format!("{DOCTOR} -token {token}");
         let is_pruned = format!("cd {BACKUPS} && ls *.snap && ! ls *-000001-*");
         follower.eventually(&is_pruned, "");
 
         let free = format!("$(df -B1 --output=avail {DATA} | tail -1)");
         follower.ok(&format!("fallocate -l $(({free} - 10000000)) {DATA}/filler"));
-        let report = client.eventually(&doctor, "the backups of s2 fail");
+        let report =
+            client.wait_for_finding(&doctor, 0, "backup.failing", "the backups of s2 fail");
         assert!(report.contains("for the Raft log; free disk space"), "{report}");
         let intact = list_backups(&follower);
         assert_eq!(intact.lines().count(), 3, "{intact}");
@@ -203,14 +210,14 @@ fn backups_survive_faults_which_doctor_reports() {
         for port in ["--sport 8300", "--dport 8300"] {
             follower.iptables(&format!("-A INPUT -s {} -p tcp {port} -j DROP", leader.address));
         }
-        client.eventually(&doctor, "the backup of s2 is overdue");
+        client.wait_for_finding(&doctor, 0, "backup.overdue", "the backup of s2 is overdue");
         follower.ok(&format!("rm {DATA}/filler"));
         leader.ok("consul kv put missed-write value");
-        client.eventually(&doctor, "No leader confirms");
+        client.wait_for_finding(&doctor, 0, "backup.overdue", "No leader confirms");
         assert_eq!(list_backups(&follower), intact);
         follower.unblock_all();
         wait_for_backup(&follower, "missed-write");
-        client.eventually(&format!("({doctor}) | grep -c backup | grep -x 0"), "0");
+        wait_for_no_backup_finding(&client, &doctor);
         assert_eq!(list_backups(&leader), hourly, "a restart continues the schedule");
         leader.ok(&format!("rm -r {BACKUPS}"));
         wait_for_backup(&leader, "missed-write");
@@ -224,8 +231,7 @@ fn backups_are_copied_once_and_damaged_ones_are_reported() {
         let copy = r#"echo \"$1\" >> ~/runs && cp \"$1\" ~/remote/"#;
         host.extra_hcl(&format!(r#"backup {{ command = "{copy}" }}"#));
         host.init("");
-        let doctor = "consul doctor; true";
-        host.eventually(doctor, "backup.command fails on s1");
+        host.wait_for_finding(DOCTOR, 0, "backup.not-copied", "backup.command fails on s1");
         host.eventually(&format!("cat {BACKUPS}/*-command.log"), "remote");
         host.ok("mkdir remote && consul reload");
         host.eventually(
@@ -237,11 +243,11 @@ fn backups_are_copied_once_and_damaged_ones_are_reported() {
         host.kill();
         host.init("");
         host.ok(&format!("truncate -s 100 {BACKUPS}/*.snap"));
-        host.eventually(doctor, "s1 cannot read back 1 of its");
+        host.wait_for_finding(DOCTOR, 0, "backup.damaged", "s1 cannot read back 1 of its");
         host.eventually("consul snapshot inspect remote/*-000002-*.snap", "");
         let later = host.ok("cat runs").replacen(&runs, "", 1);
         assert!(later.lines().all(|run| run.contains("-000002-")), "repeated a copy: {later}");
         host.ok(&format!("rm {BACKUPS}/*-000001-*"));
-        host.eventually(&format!("({doctor}) | grep -c backup | grep -x 0"), "0");
+        wait_for_no_backup_finding(&host, DOCTOR);
     });
 }

@@ -2,6 +2,7 @@
 
 use std::{fs, thread};
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host, Job};
 
 const HCL: &str = r#"performance { raft_multiplier = 2 }
@@ -52,11 +53,11 @@ fn servers_recover_also_after_a_new_gossip_key_and_doctor_is_ok_again() {
         for host in [&s1, &s2] {
             host.fails("consul doctor");
         }
-        s1.eventually("! consul doctor", "server s1 waits with damaged Raft files");
+        s1.wait_for_finding(DOCTOR, 2, "setup.damaged", "server s1 waits with damaged Raft files");
+        s2.wait_for_finding(DOCTOR, 1, "quorum.no-leader", "");
         start_agent(&s3);
         assert_recovers(&s1, &agent, &s2);
-        let report = s2.eventually("consul doctor -format=json", "server.files-damaged");
-        assert!(report.contains("raft/damaged on s1"), "{report}");
+        s2.wait_for_finding(DOCTOR, 0, "server.files-damaged", "raft/damaged on s1");
         fs::remove_dir_all(s1.data_dir().join("raft/damaged")).unwrap();
         for host in [&s2, &s1] {
             host.eventually("consul doctor", HEALTHY);

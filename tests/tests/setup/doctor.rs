@@ -4,6 +4,7 @@ use std::net::{TcpListener, UdpSocket};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host};
 use product_tests::poll;
 
@@ -106,7 +107,12 @@ fn joined_host_repairs_itself_with_saved_tokens_and_learns_of_its_removal() {
 
         web.interrupt();
         let other = client.inside(|| TcpListener::bind("127.0.0.1:9100")).unwrap();
-        client.eventually("consul doctor || true", "another program listens on 127.0.0.1:9100");
+        client.wait_for_finding(
+            DOCTOR,
+            0,
+            "upstream.port-taken",
+            "another program listens on 127.0.0.1:9100",
+        );
         drop(other);
         client.start("consul connect proxy -proxy-id web-sidecar-proxy");
         // The sidecar listens on 127.0.0.1:9100 only once it has a configuration.
@@ -114,8 +120,7 @@ fn joined_host_repairs_itself_with_saved_tokens_and_learns_of_its_removal() {
 
         server.ok("consul cluster remove -force -wait=0 client");
         expect(&client, || (), 2, "this host, client, was removed");
-        let report = client.run("consul doctor -format=json || true").json();
-        assert_eq!(report["Findings"][0]["Code"], "setup.removed");
+        client.wait_for_finding(DOCTOR, 2, "setup.removed", "");
     });
 }
 
@@ -150,17 +155,26 @@ fn server_dials_no_endpoint_for_the_token_of_another_host() {
         expect(&client, || drop(client.get(9100, "/")), 1, "BROKEN");
         let secret = client.ok("cat .config/consul/tokens/service-web.token");
         let trace = format!("consul troubleshoot call -token {} web api", secret.trim());
-        assert_contains(&server.run(&trace).text(), &["api has endpoints"]);
-        let direct = server.run(&trace.replace("call", "call -dns")).text();
+        // Only a recent failure makes the trace broken.
+        let trace_failed_call = |host: &Host, text: &str| {
+            let traced = poll::until(TIMEOUT, || {
+                drop(client.get(9100, "/"));
+                let output = host.run(&trace);
+                if output.code == Some(1) { Ok(output.stdout) } else { Err(output) }
+            });
+            assert_contains(&traced.unwrap(), &[text]);
+        };
+        trace_failed_call(&server, "api has endpoints");
+        let direct = server.eventually_exits(&trace.replace("call", "call -dns"), 3, "");
         assert_contains(&direct, &["api was not dialed", "only a host's own agent dials"]);
         assert!(!has_server_dialed());
 
         // The host still dials from its own position, and the server for an operator.
-        assert_contains(&client.run(&trace).text(), &["from node client"]);
+        trace_failed_call(&client, "from node client");
         let dialed = poll::until(TIMEOUT, || {
             drop(client.get(9100, "/"));
             let output = server.run("consul doctor");
-            if has_server_dialed() { Ok(()) } else { Err(output.text()) }
+            if output.code == Some(1) && has_server_dialed() { Ok(()) } else { Err(output.text()) }
         });
         dialed.unwrap();
     });
@@ -180,10 +194,8 @@ fn hides_logs_and_tokens(server: &Host, client: &Host) {
         assert!(!text.contains(accessor) && !text.contains("private_key_name"), "{text}");
     }
     for token in ["", secret] {
-        assert_contains(
-            &client.fails(&format!("consul doctor -token={token}")),
-            &["operator:read"],
-        );
+        let output = client.run(&format!("consul doctor -token={token}"));
+        assert!(output.code == Some(2) && output.stderr.contains("operator:read"), "{output:?}");
     }
     let with_host_token = "-token-file .config/consul/tokens/service-web.token";
     client.fails(&format!("consul operator raft list-peers {with_host_token}"));
@@ -262,7 +274,8 @@ fn team_reads_its_own_causes_and_nothing_of_another_partition() {
         diagnose(&ledger, "peering doctor", 0, "no peering connections");
 
         decoy.kill();
-        server.eventually("consul doctor || true", "agent decoy does not respond");
+        // The lost caller is only briefly a warning, so wait for the later verdict.
+        server.wait_for_finding(DOCTOR, 1, "member.failed", "agent decoy does not respond");
         check("doctor TOKEN -all", 0, "partition finance");
 
         ledger.ok(MAINTENANCE);

@@ -2,6 +2,7 @@
 
 use std::{fs, thread};
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host, Job};
 
 const HCL: &str = r#"performance { raft_multiplier = 2 leave_drain_time = "1ms" }
@@ -57,7 +58,12 @@ fn removed_server_exits_and_its_copy_is_refused_while_the_rotation_waits() {
         ));
         s3.ok(&format!("install -D local.keyring {}/serf/local.keyring", s3.data_dir().display()));
         restart(&s3);
-        s1.eventually("consul doctor || true", &format!("at {}:8300 waits for", s3.address));
+        s1.wait_for_finding(
+            DOCTOR,
+            0,
+            "admission.waiting",
+            &format!("at {}:8300 waits for", s3.address),
+        );
         assert!(!s1.ok("consul operator raft list-peers").contains(&s3.address.to_string()));
 
         // Approval is how a server that has moved comes back.
@@ -75,7 +81,7 @@ fn any_server_can_be_administered_after_the_first_is_gone() {
         let token = s1.ok(&format!("cat {TOKENS}/management.token"));
         s1.kill();
         let list = "consul cluster token list";
-        s2.eventually(&format!("{list} 2>&1 || true"), "`consul cluster login`");
+        s2.eventually_exits(&format!("{list} 2>&1"), 1, "`consul cluster login`");
 
         s2.write(format!("{TOKENS}/management.token"), &token);
         s2.eventually(list, "server");

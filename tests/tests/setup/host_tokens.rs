@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host};
 
 fn sidecar_token(host: &Host) -> String {
@@ -120,12 +121,16 @@ fn stopped_sidecar_keeps_its_token_until_it_is_started_or_deregistered() {
         restart(&host);
 
         let rotation = host.start("consul cluster rotate-tokens -timeout 5m first");
-        let doctor = "consul doctor -format json || true";
         let cause = "last used one, and is not connected";
-        let report = host.eventually(doctor, cause);
+        let report = host.wait_for_finding(DOCTOR, 0, "failure.token-rotation", cause);
         assert!(report.contains("start or deregister each stopped proxy"), "{report}");
         host.ok("consul services deregister -id api-sidecar-proxy");
-        host.eventually(doctor, &format!("web-sidecar-proxy {cause}"));
+        host.wait_for_finding(
+            DOCTOR,
+            0,
+            "failure.token-rotation",
+            &format!("web-sidecar-proxy {cause}"),
+        );
         assert_eq!(old_status(), 200);
 
         host.start("consul connect install web").wait_ready();

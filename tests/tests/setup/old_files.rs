@@ -4,6 +4,7 @@ use std::{fs, thread};
 
 use model::agent_ca::READMISSION_STEPS;
 use product_tests::{
+    diagnosis::DOCTOR,
     hosts::{self, Host, Job, TIMEOUT},
     poll,
 };
@@ -70,12 +71,10 @@ fn old_image_regains_its_tokens_and_needs_the_printed_steps_after_a_new_ca() {
             wait("the end of the old CA", || read(host, "agent-tls/ca.pem").contains("Revision 4"));
         }
         start_from_image(&s3).wait_for(READMISSION_STEPS);
-        for host in [&s1, &s3] {
-            host.eventually(
-                &format!("consul doctor -format=json -token {token} || true"),
-                READMISSION_STEPS,
-            );
-        }
+        // Only s3 lacks a leader.
+        let doctor = format!("{DOCTOR} -token {token}");
+        s1.wait_for_finding(&doctor, 0, "server.unreachable", READMISSION_STEPS);
+        s3.wait_for_finding(&doctor, 1, "server.unreachable", READMISSION_STEPS);
         assert!(!has_tokens(), "old credentials must not yield new ones");
 
         s3.kill();
@@ -134,13 +133,13 @@ fn small_files_are_replaced_and_two_lost_logs_are_a_lost_quorum() {
 
         s2.kill();
         s3.kill();
-        s1.eventually("consul kv put key value 2>&1 || true", "No cluster leader");
+        s1.eventually_exits("consul kv put key value 2>&1", 1, "No cluster leader");
         for host in [&s2, &s3] {
             fs::remove_dir_all(host.data_dir().join("raft")).unwrap();
             let log = start_agent(host).wait_for("copies the data").text();
             assert!(!log.contains("empty cluster"), "{log}");
         }
-        let report = s1.eventually("consul doctor -format=json || true", "The quorum is lost");
+        let report = s1.wait_for_finding(DOCTOR, 1, "quorum.no-leader", "The quorum is lost");
         assert!(report.contains("1 of 3 voters work"), "{report}");
     });
 }

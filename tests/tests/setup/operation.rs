@@ -31,7 +31,7 @@ fn viewer_sees_the_cluster_but_no_secret() {
         ] {
             host.eventually(&format!("consul {command} -token {viewer}"), text);
         }
-        let diagnosis = host.run(&format!("consul doctor -token {viewer}")).stdout;
+        let diagnosis = host.ok(&format!("consul doctor -token {viewer}"));
         assert!(
             diagnosis.contains("leader") && diagnosis.contains("needs acl:read"),
             "{diagnosis}"

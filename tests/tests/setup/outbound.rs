@@ -43,8 +43,8 @@ fn site_behind_a_proxy_is_called_and_calls() {
         wait_for_check(hub, "api", true);
         assert!(outbound.host("hub-2").get(9100, "/").is_err());
         let trace = "consul troubleshoot call -format=json";
-        hub.eventually(&format!("{trace} web peer:plant/api || true"), "tunnel.missing");
-        plant.eventually(&format!("{trace} peer:hub/web api || true"), "tunnel.proxy-refused");
+        hub.wait_for_finding(&format!("{trace} web peer:plant/api"), 1, "tunnel.missing", "");
+        plant.wait_for_finding(&format!("{trace} peer:hub/web api"), 1, "tunnel.proxy-refused", "");
         outbound.proxy.set_forbidden(false);
         wait_for_check(hub, "api", false);
         outbound.host("hub-2").eventually("curl -sS http://127.0.0.1:9100/", "Directory listing");

@@ -186,7 +186,7 @@ fn force_keeps_the_data_of_a_running_server_without_a_leader() {
         second.join(&first.init("-servers 2").join_tokens()[0]);
         first.eventually("consul operator raft list-peers | grep -c true", "2");
         second.kill();
-        first.eventually("consul kv put key value 2>&1 || true", "No cluster leader");
+        first.eventually_exits("consul kv put key value 2>&1", 1, "No cluster leader");
         assert_contains(&first.fails("consul cluster leave -force"), &["Nothing was deleted"]);
         first.ok("test -e .local/share/consul/raft/raft.db");
     });

@@ -1,5 +1,6 @@
 //! A dialer whose environment names a forward proxy that does not work.
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts;
 use product_tests::outbound::HttpProxy;
 
@@ -19,7 +20,7 @@ fn only_the_setting_that_the_doctor_names_bypasses_a_dead_proxy() {
             ));
         };
         restart_with_proxy();
-        west.eventually("consul doctor -all || true", "peering.use_https_proxy");
+        west.wait_for_finding(DOCTOR, 1, "peering.proxy-failed", "peering.use_https_proxy");
 
         west.extra_hcl("peering { use_https_proxy = false }");
         restart_with_proxy();

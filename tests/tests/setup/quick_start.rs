@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host, TIMEOUT};
 use product_tests::quick_start::{PAGE, QuickStart, Step, main_steps, steps};
 use product_tests::{log, poll};
@@ -98,10 +99,7 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
 fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     for (host, command, advice) in [
         ("west-2", "peering list", "that ran `consul cluster init`"),
-        ("west-2", "doctor -http-addr 127.0.0.1:9", "to check this host's agent"),
         ("east-2", "peering generate-token -name west", "that ran `consul cluster init`"),
-        ("west-2", "troubleshoot call web peer:east/api", "through upstream"),
-        ("east-1", "troubleshoot call web peer:east/api", "this cluster is east itself"),
         ("west-2", "connect run api -port 9001", "only for web"),
         ("east-1", "peering establish -name east -peering-token PEERING_TOKEN", "other cluster"),
         ("west-1", "peering generate-token -name west -export api", "peering delete -name west"),
@@ -109,6 +107,13 @@ fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     ] {
         let text = setup.host(host).run(&setup.expand(&format!("consul {command}"))).text();
         assert!(text.contains(advice), "{command} on {host}: {text}");
+    }
+    for (host, command, exit_code, advice) in [
+        ("west-2", "doctor -http-addr 127.0.0.1:9", 2, "to check this host's agent"),
+        ("west-2", "troubleshoot call web peer:east/api", 3, "through upstream"),
+        ("east-1", "troubleshoot call web peer:east/api", 3, "this cluster is east itself"),
+    ] {
+        setup.host(host).eventually_exits(&format!("consul {command} 2>&1"), exit_code, advice);
     }
 }
 
@@ -130,10 +135,9 @@ fn verify_stopped_client_is_reported(setup: &QuickStart) {
     server.eventually("consul doctor -format=json", r#""Left":[]"#);
     agent.interrupt();
     // The only instance of an exported service was on that node. For two minutes its agent may be
-    // restarting, so the exit code depends on how recently a call has failed.
-    for finding in ["agent east-4 does not respond to gossip", "has no healthy instance"] {
-        server.eventually("consul doctor || true", finding);
-    }
+    // restarting, which is a warning once no call has failed recently.
+    server.wait_for_finding(DOCTOR, 0, "member.failed", "agent east-4 does not respond to gossip");
+    server.wait_for_finding(DOCTOR, 0, "instances.unhealthy", "has no healthy instance");
 }
 
 fn verify_trace(setup: &QuickStart) {

@@ -58,7 +58,9 @@ const REPORTS: &[&str] = &[
     "info",
     "reload",
 ];
-const DIAGNOSES: &[&str] = &["doctor", "peering doctor", "troubleshoot proxies"];
+/// Diagnostic commands, with their exit codes.
+const DIAGNOSES: [(&str, i32); 3] =
+    [("doctor", 1), ("peering doctor", 1), ("troubleshoot proxies", 0)];
 
 /// Commands that fail because a token, which is appended, is in the wrong place.
 const MISTAKES: &[&str] =
@@ -87,8 +89,9 @@ fn no_report_log_or_error_contains_a_secret() {
         for command in REPORTS {
             outputs.push((*command, server.ok(&format!("consul {command} 2>&1"))));
         }
-        for command in DIAGNOSES {
-            outputs.push((*command, server.run(&format!("consul {command}")).text()));
+        for (command, exit_code) in DIAGNOSES {
+            let line = format!("consul {command} 2>&1");
+            outputs.push((command, server.eventually_exits(&line, exit_code, "")));
         }
         for token in [&*join_token, peering_token] {
             for command in MISTAKES {

@@ -5,11 +5,12 @@
 //! bystander with equal credentials must keep working, which also shows that a probe fails for its
 //! credential and not for an outage.
 
-mod clients;
+pub(crate) mod clients;
 mod clusters;
 mod probes;
 mod table;
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host, TIMEOUT};
 use product_tests::poll;
 use serde_json::Value;
@@ -205,8 +206,10 @@ fn withdraw(clusters: &Clusters, scenario: Scenario, rows: &[Row<'_>]) -> String
                 command(east, "peering delete -name west");
             }
             // The operator of `east` may have run no command, so the diagnosis must tell.
-            let is_shared = scenario.withdrawal == Withdrawal::EndSharedPeering;
-            east.eventually("consul doctor || true", if is_shared { "a peer until" } else { "" })
+            if scenario.withdrawal == Withdrawal::EndSharedPeering {
+                east.wait_for_finding(DOCTOR, 0, "peering.former-shared-ca", "a peer until");
+            }
+            east.eventually("consul doctor", "")
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Changes to the gateways of a hub and of a site that are already peered.
 
+use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts;
 use product_tests::outbound::{HUB_ADDRESS, PAGE};
 use product_tests::quick_start::steps;
@@ -49,8 +50,8 @@ fn site_keeps_its_calls_beside_an_inbound_gateway_and_reports_its_stopped_one() 
         let init = jobs.find(|job| job.line().contains("cluster init") && job.is_running());
         stop_gateway(plant, "KILL");
         init.unwrap().wait_for("The gateway stopped");
-        plant.eventually("consul doctor -format=json || true", "the saved token and HTTP proxy");
-        plant.eventually("consul peering doctor -name hub || true", "BROKEN");
+        plant.wait_for_finding(DOCTOR, 1, "proxy.disconnected", "the saved token and HTTP proxy");
+        plant.eventually_exits("consul peering doctor -name hub", 1, "BROKEN");
         start_gateway(plant);
         wait_for_both_calls(&outbound);
 

@@ -87,7 +87,7 @@ fn calls_into_the_site_avoid_a_killed_or_frozen_gateway() {
         for pair in GATEWAYS.chunks(2) {
             pair.iter().for_each(|name| signal_gateway(outbound.host(name), "STOP"));
             wait_for_check(hub, "api", true);
-            hub.fails("consul peering doctor -name plant");
+            assert_eq!(hub.run("consul peering doctor -name plant").code, Some(1));
             pair.iter().for_each(|name| signal_gateway(outbound.host(name), "CONT"));
             wait_for_check(hub, "api", false);
             wait_for_both_calls(&outbound);
@@ -121,17 +121,13 @@ fn calls_continue_while_both_cas_rotate() {
 
 /// Waits until the site's doctor fails with a finding of this code.
 #[track_caller]
-fn wait_for_finding(site: &Host, code: &str) {
-    let outcome = poll::until(TIMEOUT, || {
-        let output = site.run("consul peering doctor -name hub -format=json");
-        let text = output.text();
-        assert!(!text.contains(&format!("user:{PASSWORD}")), "{text}");
-        let is_found = output.code != Some(0) && text.contains(&format!("\"{code}\""));
-        if is_found { Ok(()) } else { Err(text) }
-    });
-    if let Err(report) = outcome {
-        panic!("no {code}: {report}");
-    }
+fn wait_for_finding(site: &Host, code: &str) -> String {
+    let line =
+        "set -o pipefail; consul peering doctor -name hub -format=json 2>&1 | tee -a reports";
+    let report = site.wait_for_finding(line, 1, code, "");
+    let all = site.ok("cat reports");
+    assert!(!all.contains(&format!("user:{PASSWORD}")), "{all}");
+    report
 }
 
 #[test]
@@ -182,7 +178,7 @@ fn only_retry_ends_the_pause_after_a_rejected_password() {
         // After this second rejection, the pause outlasts the test.
         let error = plant.fails(retry);
         let before = proxy.wrong_passwords();
-        plant.run("consul peering doctor -name hub");
+        assert_eq!(plant.run("consul peering doctor -name hub").code, Some(1));
         assert!(error.contains("status 407"), "{error}");
         assert_eq!(proxy.wrong_passwords(), before);
         proxy.set_password(PASSWORD);
@@ -200,8 +196,7 @@ fn stalled_handshake_behind_a_proxy_points_to_the_mtu() {
         let silent = outbound.proxy_host.inside(|| TcpListener::bind("127.0.0.1:0").unwrap());
         outbound.proxy.set_backends(vec![silent.local_addr().unwrap()]);
         outbound.proxy.close_all();
-        let doctor = "consul peering doctor -name hub -format=json || true";
-        let report = plant.eventually(doctor, "tunnel.hub-unreachable");
+        let report = wait_for_finding(plant, "tunnel.hub-unreachable");
         assert!(report.contains("MTU") && !report.contains("set HTTPS_PROXY"), "{report}");
     });
 }

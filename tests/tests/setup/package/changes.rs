@@ -77,7 +77,7 @@ pub(super) fn rotate_tokens(server: &Host, host: &Host) {
     host.eventually(&call(9100), "Directory listing");
     assert_eq!(sudo(host, process), before[1]);
     // The agent accepts the deleted token until its cache expires.
-    host.eventually(&format!("! {ON_HOST} consul doctor 2>&1"), "run it with sudo");
+    host.eventually_exits(&format!("{ON_HOST} consul doctor 2>&1"), 2, "run it with sudo");
 }
 
 pub(super) fn replace_a_manual_unit(host: &Host) {

@@ -96,7 +96,7 @@ fn printed_command_completes_the_removal_of_a_running_host() {
         east.server.iptables(&format!("-A INPUT -s {} -j DROP", web.address));
         remedy.run(&[&east]);
         assert!(!records().contains("keep-connections"), "{}", records());
-        let count = format!("echo offered: $({DOCTOR} | grep -c 'cluster remove')");
-        east.server.eventually(&east.as_operator(&count), "offered: 0");
+        let is_done = format!("{DOCTOR} >report && ! grep 'cluster remove' report");
+        east.server.eventually(&east.as_operator(&is_done), "");
     });
 }

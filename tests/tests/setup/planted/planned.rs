@@ -116,9 +116,10 @@ fn finding_lists_the_change_that_preceded_the_failure() {
             ["troubleshoot traffic -format=json", "troubleshoot call -format=json web api"]
         {
             call(web).unwrap_err();
-            let text = east.server.run(&east.as_operator(&format!("consul {report}"))).stdout;
+            let line = format!("consul {report}");
+            let text = east.server.eventually_exits(&east.as_operator(&line), 1, "");
             assert!(text.contains(change) && text.contains("\"Since\""), "{report}: {text}");
-            let text = web.run(&format!("consul {report}")).stdout;
+            let text = web.eventually_exits(&line, 1, "");
             assert!(!text.contains("by token"), "{report}: {text}");
         }
 

@@ -26,7 +26,7 @@ fn printed_commands_inspect_an_unreachable_peer() {
         start_peered_services(&east, &west, "-export api -allow web");
         let clusters = &[&west, &east];
         let sidecar = format!("reachable at {}:21000", east.clients[0].address);
-        west.server.eventually(&west.as_operator(&format!("{TRACE} || true")), &sidecar);
+        west.server.wait_for_finding(&west.as_operator(TRACE), 3, "reach", &sidecar);
         expect_output(clusters, TRACE, "call -node=west-0", &[&sidecar]);
         let _direct =
             east.clients[0].inside(|| TcpListener::bind((east.clients[0].address, 9001))).unwrap();

@@ -1,5 +1,6 @@
 //! Runs a finding's commands in the cluster, on the host and with the credential that it states.
 
+use product_tests::diagnosis::assert_exit_code_matches;
 use product_tests::hosts::{Host, TIMEOUT};
 use product_tests::poll;
 use serde_json::Value;
@@ -57,6 +58,9 @@ impl Remedy {
     pub(super) fn offered_on(host: &Host, report: &str, command: &str) -> Self {
         let found = poll::until(TIMEOUT, || {
             let output = host.run(report);
+            if is_diagnostic(report) {
+                assert_exit_code_matches(output.code, &output.json());
+            }
             Self::find(&output.json(), command).ok_or_else(|| output.text())
         });
         found.unwrap_or_else(|last| panic!("no finding offers {command:?}: {last}"))
@@ -106,10 +110,8 @@ impl Remedy {
             let output = host.run(&line);
             // A diagnosis exits with 1 while the fault lasts, with 2 if it is refused, and with 3
             // if it cannot check every hop from this host.
-            let reports = ["consul doctor", "consul peering doctor", "consul troubleshoot"];
-            let is_report = reports.iter().any(|start| command.starts_with(start));
-            let has_run =
-                output.code == Some(0) || (is_report && matches!(output.code, Some(1 | 3)));
+            let has_run = output.code == Some(0)
+                || (is_diagnostic(command) && matches!(output.code, Some(1 | 3)));
             assert!(has_run, "`{command}` on {} ({credential}): {}", host.name, output.text());
             printed += &output.stdout;
         }
@@ -118,6 +120,12 @@ impl Remedy {
         }
         printed
     }
+}
+
+fn is_diagnostic(line: &str) -> bool {
+    ["consul doctor", "consul peering doctor", "consul troubleshoot"]
+        .iter()
+        .any(|it| line.contains(it))
 }
 
 fn text(value: &Value) -> String {
