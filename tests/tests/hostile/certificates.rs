@@ -112,8 +112,7 @@ async fn doctor_reports_clock_skew_of_peer() {
     certificate.replace(&issue_leaf(&root, -2)).unwrap();
     drop(pending_stream);
     let result = poll::until(WAIT_TIMEOUT, || {
-        let output = guarded.alpha.agent.cli(&["peering", "doctor", "-name", "gamma"])?;
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = guarded.alpha.agent.cli_exits(&["peering", "doctor", "-name", "gamma"], 1)?;
         if stdout.contains("the clocks differ by about") { Ok(stdout) } else { Err(stdout) }
     });
     let stdout = result.unwrap_or_else(|stdout| panic!("{stdout}"));

@@ -35,7 +35,7 @@ async fn importers_doctor_names_the_service_that_the_peer_cannot_send() {
         }
     });
     let report = poll::until(WAIT_TIMEOUT, || {
-        let report = String::from_utf8(alpha.agent.cli(&["peering", "doctor"])?.stdout).unwrap();
+        let report = alpha.agent.cli_exits(&["peering", "doctor"], 1)?;
         if report.contains("the peer cannot send \"huge\"") { Ok(report) } else { Err(report) }
     });
     let report = report.unwrap();

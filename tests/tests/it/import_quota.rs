@@ -6,12 +6,11 @@ use product_tests::scratch::Scratch;
 
 use crate::consul_binary;
 
-/// Repeats a command until it prints `expected`, and returns both of its outputs.
+/// Repeats a command until it exits with `exit_code` and prints `expected`. Returns both outputs.
 #[track_caller]
-fn wait_for_output(cluster: &Cluster, command: &str, expected: &str) -> String {
+fn wait_for_output(cluster: &Cluster, command: &str, exit_code: i32, expected: &str) -> String {
     let result = poll::until(WAIT_TIMEOUT, || {
-        let output = cluster.agent.cli(&command.split(' ').collect::<Vec<_>>()).unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let text = cluster.agent.cli_exits(&command.split(' ').collect::<Vec<_>>(), exit_code)?;
         if text.contains(expected) { Ok(text) } else { Err(format!("{command}: {text}")) }
     });
     result.unwrap()
@@ -25,6 +24,7 @@ fn quota_rejects_only_additions_until_the_suggested_command_raises_it() {
     wait_for_output(
         &importer,
         "peering quota set -name north -max-instances 1",
+        0,
         "names no peering",
     );
     peers::connect_with_retry(&exporter, &importer);
@@ -32,25 +32,25 @@ fn quota_rejects_only_additions_until_the_suggested_command_raises_it() {
     exporter.export(&["web"]);
     importer.wait_for_imported("web", "passing");
     for cluster in [&importer, &exporter] {
-        wait_for_output(cluster, "peering doctor", "at least 80% used");
-        wait_for_output(cluster, "peering quota list", "1 of 1 instances");
+        wait_for_output(cluster, "peering doctor", 0, "at least 80% used");
+        wait_for_output(cluster, "peering quota list", 0, "1 of 1 instances");
     }
 
     exporter.register("db", 5432);
     exporter.export(&["web", "db"]);
-    wait_for_output(&exporter, "peering doctor", "quota of south rejects instances of db");
+    wait_for_output(&exporter, "peering doctor", 1, "quota of south rejects instances of db");
     let trace = "troubleshoot call -dns app peer:north/db";
-    wait_for_output(&importer, trace, "quota for north rejects instances of db");
+    wait_for_output(&importer, trace, 1, "quota for north rejects instances of db");
     for (verb, status) in [("fail", "critical"), ("pass", "passing")] {
         exporter.set_check("web", verb);
         importer.wait_for_imported("web", status);
     }
     importer.wait_for_removed("db");
 
-    let report = wait_for_output(&importer, "peering doctor", "Not imported: 1 instance,");
+    let report = wait_for_output(&importer, "peering doctor", 1, "Not imported: 1 instance,");
     let remedy = "peering quota set -name north -max-instances 3";
     assert!(report.contains(remedy), "{report}");
-    wait_for_output(&importer, remedy, "Import quota updated");
+    wait_for_output(&importer, remedy, 0, "Import quota updated");
     importer.wait_for_imported("db", "passing");
     for cluster in [&importer, &exporter] {
         cluster.assert_synced();

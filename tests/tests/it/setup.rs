@@ -34,7 +34,7 @@ fn missing_token_and_lost_configuration_are_reported() {
     for _ in 0..2 {
         agent = agent.kill_and_relaunch().unwrap();
         agent.wait_for_leader().unwrap();
-        let report = output(&agent, &["doctor"]);
+        let report = agent.cli_exits(&["doctor"], 0).unwrap();
         for text in ["data of datacenter east as dc1", "has ACL tokens, but ACLs are disabled"] {
             assert!(report.contains(text), "{report}");
             agent.process.wait_for_log(text, 1);

@@ -37,7 +37,7 @@ fn assert_prints(cluster: &Cluster, command: &str, expected: &str) {
 #[track_caller]
 fn wait_for_doctor(cluster: &Cluster, expected: &str) {
     let check = || {
-        let output = run(cluster, "peering doctor");
+        let output = cluster.agent.cli_exits(&["peering", "doctor"], 1)?;
         output.contains(expected).then_some(()).ok_or(output)
     };
     poll::until(WAIT_TIMEOUT, check).unwrap();

@@ -23,8 +23,8 @@ pub(crate) fn peer_through_gateways(cluster: &MeshCluster) {
 #[track_caller]
 fn wait_for_doctor(cluster: &MeshCluster, peer: &str, verdict: &str, text: &str) {
     mesh::wait(&format!("the doctor says {verdict}: {text}"), || {
-        let output = cluster.agent().cli(&["peering", "doctor", "-name", peer])?;
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let exit_code = i32::from(!matches!(verdict, "OK" | "WARNING"));
+        let stdout = cluster.agent().cli_exits(&["peering", "doctor", "-name", peer], exit_code)?;
         let first_line = stdout.lines().next().unwrap_or_default();
         if first_line.contains(verdict) && stdout.contains(text) { Ok(()) } else { Err(stdout) }
     });

@@ -324,7 +324,8 @@ fn hosts_with_only_ipv6_peer_and_call_directly_and_through_a_gateway() {
             if !String::from_utf8_lossy(&trace.stdout).contains("[fd00::1]:8443") {
                 return Err(format!("{trace:?}"));
             }
-            exchange(&socket, "gateway\n", "db:gateway")
+            exchange(&socket, "gateway\n", "db:gateway")?;
+            if trace.status.success() { Ok(()) } else { Err(format!("{trace:?}")) }
         });
     });
 }

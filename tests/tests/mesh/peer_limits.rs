@@ -335,7 +335,9 @@ fn customer_has_its_groups_terms_from_the_first_call_and_no_access_after_leaving
     let imported = west.wait_for(import, |rows| rows[0].is_object());
     let known = json!([imported, west.get("/v1/peering/east")]).to_string();
     assert!(!known.contains("customers"), "{known}");
-    let report = format!("{:?}", run(&hub.cluster, "peering doctor -name group:customers"));
+    let report = mesh::wait("the group is healthy", || {
+        run(&hub.cluster, "peering doctor -name group:customers")
+    });
     assert!(report.contains("west") && report.contains("north"), "{report}");
 
     // Without limits, a TCP call under another member's server name passes the gateways. It shows

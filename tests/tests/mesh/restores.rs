@@ -57,8 +57,7 @@ fn undo_restore(name: &str, hub_dials: bool) {
         });
     } else {
         mesh::wait_eq("the dialer gives the reason", true, || {
-            let output = site.agent().cli(&["peering", "doctor"]).unwrap();
-            Ok(String::from_utf8_lossy(&output.stdout).contains("no longer recognizes"))
+            Ok(site.agent().cli_exits(&["peering", "doctor"], 1)?.contains("no longer recognizes"))
         });
     }
     call::wait_for_tcp_denial(port, &backend);

@@ -1,5 +1,6 @@
 //! Calls between peers whose terms hide instances and limit imports.
 
+use product_tests::diagnosis::assert_exit_code_matches;
 use product_tests::mesh::{self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, ServiceSpec};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
@@ -28,6 +29,7 @@ fn wait_for_cause(cluster: &MeshCluster, arguments: &[&str], code: &str) {
         let line = [&["troubleshoot", "call", "-format=json"], arguments].concat();
         let output = cluster.agent().cli(&line)?;
         let report: Value = serde_json::from_slice(&output.stdout).map_err(|e| e.to_string())?;
+        assert_exit_code_matches(output.status.code(), &report);
         let mut findings = report["Findings"].as_array().into_iter().flatten();
         let cause = findings.find(|it| it["Status"] == "broken" || it["Status"] == "unknown");
         if cause.is_some_and(|it| it["Code"] == code) { Ok(()) } else { Err(report.to_string()) }

@@ -137,8 +137,9 @@ fn interrupt_migration(
     let script = format!("{RUN} -exec '[ $CONSUL_MIGRATE_NODE != {leader} ] && ./restart'");
     let failed = hosts.run("Fail at the last server", operator, &script);
     fails_with(failed, &format!("stop Consul on {leader}"))?;
-    let doctor = hosts.run("Diagnose", operator, "consul doctor | grep 'BROKEN.*Consul servers'");
-    doctor.map(drop)
+    let doctor = "code=0; report=$(consul doctor) || code=$?
+        echo \"$report\" | grep 'BROKEN.*Consul servers'; [ $code = 1 ]";
+    hosts.run("Diagnose", operator, doctor).map(drop)
 }
 
 fn replace_client(hosts: &Hosts) -> Result<(), String> {

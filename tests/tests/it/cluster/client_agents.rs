@@ -243,7 +243,7 @@ fn failed_instance_leaves_the_catalog_after_its_token_is_deleted() {
         page.contains(series).then_some(()).ok_or(page)
     });
     dc.wait("the doctor names the check and the service", || {
-        let report = String::from_utf8(client.cli(&["doctor"])?.stdout).unwrap();
+        let report = client.cli_exits(&["doctor"], 1)?;
         report.contains("c1 cannot sync check service:web, service web").then_some(()).ok_or(report)
     });
 

@@ -1,6 +1,7 @@
 //! `consul doctor` on a client agent, while the servers start and fail.
 
 use product_tests::cluster::Datacenter;
+use product_tests::diagnosis::assert_exit_code_matches;
 use product_tests::scratch::Scratch;
 use serde_json::Value;
 
@@ -42,7 +43,8 @@ fn client_agent_diagnoses_the_cluster_with_and_without_a_leader() {
     assert_eq!(wait_for_codes(&dc, 0, &[])["FailureTolerance"], 1);
 
     let old_leader = dc.kill_leader();
-    let (_, report) = diagnose(&dc).unwrap();
+    let (exit, report) = diagnose(&dc).unwrap();
+    assert_exit_code_matches(exit, &report);
     let has_new_leader = report["Leader"].as_str().is_some_and(|leader| leader != old_leader);
     assert!(has_new_leader, "the doctor did not wait for the election: {report}");
     assert_eq!(wait_for_codes(&dc, 0, &[DOWN, "quorum.no-tolerance"])["FailureTolerance"], 0);

@@ -68,9 +68,11 @@ fn peering_works_from_any_agent_and_survives_elections_on_both_sides() {
     };
     peer(json!({"PeerName": "west", "ServerExternalAddresses": [follower]}), &east, &west);
     assert_replicates(&east, &west, 81);
-    let doctor = |agent: &Agent| agent.cli(&["peering", "doctor", "-name", "east"]).unwrap().status;
-    let expected = doctor(west.leader());
-    assert!(west.agents().all(|agent| doctor(agent) == expected));
+    for agent in west.agents() {
+        west.wait("the peering is healthy", || {
+            agent.cli_exits(&["peering", "doctor", "-name", "east"], 0)
+        });
+    }
 
     peer(json!({"PeerName": "west"}), &east, &west);
     let killed = [east.kill_leader(), west.kill_leader()];

@@ -195,10 +195,9 @@ fn certificate_of_another_datacenter_is_reported_but_tolerated() {
     let server = dc.agent("dc2-s1");
     let file = scratch.path("dc2-s1.hcl");
     let validate = ["validate", "-quiet", file.to_str().unwrap()];
-    for (args, expected) in [(&validate[..], true), (&["doctor"], false)] {
-        let (succeeds, text) = run(server, args);
+    for (args, exit_code) in [(&validate[..], 0), (&["doctor"], 1)] {
+        let text = server.cli_exits(args, exit_code).unwrap();
         assert!(text.contains("not valid for server.dc2.corp") && text.contains(remedy), "{text}");
-        assert_eq!(succeeds, expected, "{text}");
     }
     assert!(run(server, &["reload"]).0, "the certificate has not changed");
 
@@ -262,7 +261,7 @@ fn reload_keeps_the_certificate_unless_agents_accept_the_new_one() {
     wait_for_write(&dc, dc.agent("new"));
     assert!(!dc.agent("dc1-s1").process.log().contains("tls.https.cert_file"));
     dc.wait("no certificate has a finding", || {
-        let (_, text) = run(dc.agent("dc1-s1"), &["doctor"]);
+        let text = dc.agent("dc1-s1").cli_exits(&["doctor"], 0)?;
         (!text.contains("the certificate of")).then_some(()).ok_or(text)
     });
 }

@@ -98,7 +98,7 @@ fn sealed_vault_blocks_only_signing_even_after_a_restart() {
     let late = east.register(ServiceSpec::client("late"));
     let _sidecar = east.start_sidecar(&late, Proxy::BuiltIn);
     let report = mesh::wait("the sidecar waits for its certificate", || {
-        let report = format!("{:?}", cli(&east, &["troubleshoot", "proxies"]));
+        let report = east.agent().cli_exits(&["troubleshoot", "proxies"], 1)?;
         if report.contains("waits for its certificate") { Ok(report) } else { Err(report) }
     });
     assert!(report.contains("is sealed; unseal it") && !report.contains("Start it"), "{report}");
@@ -106,7 +106,7 @@ fn sealed_vault_blocks_only_signing_even_after_a_restart() {
     vault.unseal();
     sign(&east).unwrap();
     mesh::wait("the finding disappears", || {
-        let report = format!("{:?}", cli(&east, &["doctor"]));
+        let report = cli(&east, &["doctor"])?;
         if report.contains("is sealed") { Err(report) } else { Ok(()) }
     });
     assert_eq!(active_root(&east), root);
@@ -170,7 +170,7 @@ fn new_default_issuer_of_the_root_mount_is_reported_and_blocks_no_update() {
     vault.create_issuer("root", "corporate", "4000h", "1h");
     let wait_until_reported = |expected: bool| {
         mesh::wait("the finding follows the mount", || {
-            let report = format!("{:?}", cli(&east, &["doctor"]));
+            let report = cli(&east, &["doctor"])?;
             if report.contains("default issuer") == expected { Ok(()) } else { Err(report) }
         });
     };

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use product_tests::agent::{Agent, Role};
 use product_tests::binary::{self, Build};
 use product_tests::cluster::{Datacenter, FAST_TIMERS};
+use product_tests::diagnosis::assert_exit_code_matches;
 use product_tests::mesh::{self, ClusterSpec, MeshCluster};
 use product_tests::namespace::{self, shell};
 use product_tests::scratch::Scratch;
@@ -30,6 +31,7 @@ fn expect_with(agent: &Agent, flags: &[&str], codes: &[&str], texts: &[&str]) ->
         let output = agent.cli(&[&["doctor", "-format=json"], flags].concat())?;
         let report: Value =
             serde_json::from_slice(&output.stdout).map_err(|_| format!("{output:?}"))?;
+        assert_exit_code_matches(output.status.code(), &report);
         let findings = report["Findings"].as_array().into_iter().flatten();
         let mut found: Vec<&str> = findings.filter_map(|it| it["Code"].as_str()).collect();
         found.retain(|code| *code != "disk.low" && !code.starts_with("admission."));

@@ -95,7 +95,7 @@ fn doctor_names_unsupported_agents_and_intentions_that_depend_on_an_agent() {
     let sources = json!([{"Name": "web", "Namespace": "team", "Action": "deny"}]);
     let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
     server.request_json("PUT", "/v1/config", &entry.to_string()).unwrap();
-    let report = String::from_utf8(server.cli(&["doctor"]).unwrap().stdout).unwrap();
+    let report = server.cli_exits(&["doctor"], 0).unwrap();
     for line in ["client agents: a, d, e\n", "Intentions: default/team/web => db\n", "Agents: c\n"]
     {
         assert!(report.contains(line), "{report}");

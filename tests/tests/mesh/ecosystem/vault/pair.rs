@@ -108,9 +108,10 @@ pub(super) fn cli(cluster: &MeshCluster, args: &[&str]) -> Result<String, String
 
 /// Waits until `consul doctor` fails with `cause`, and returns its output.
 pub(super) fn wait_for_finding(cluster: &MeshCluster, cause: &str) -> String {
-    mesh::wait(cause, || match cli(cluster, &["doctor"]) {
-        Err(report) if report.contains(cause) => Ok(report),
-        other => Err(format!("{other:?}")),
+    mesh::wait(cause, || {
+        let report = cluster.agent().cli_exits(&["doctor"], 1)?;
+        let report = report.split_whitespace().collect::<Vec<_>>().join(" ");
+        if report.contains(cause) { Ok(report) } else { Err(report) }
     })
 }
 
@@ -129,7 +130,8 @@ pub(super) fn restart(cluster: &mut MeshCluster) {
 #[track_caller]
 pub(super) fn assert_hidden(cluster: &MeshCluster, secret: &str) {
     let responses = [CONFIGURATION, "/v1/agent/self"].map(|path| cluster.get(path).to_string());
-    let doctor = cli(cluster, &["doctor"]);
+    let doctor = cluster.agent().cli(&["doctor"]).unwrap();
+    assert!(matches!(doctor.status.code(), Some(0 | 1 | 3)), "there is no report: {doctor:?}");
     let all = format!("{responses:?} {doctor:?} {}", cluster.agent().process.log());
     assert!(!all.contains(secret), "{all}");
 }
