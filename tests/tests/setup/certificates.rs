@@ -3,9 +3,12 @@
 use std::{fs, os::unix::fs::PermissionsExt, thread, time::UNIX_EPOCH};
 
 use product_tests::{
+    diagnosis::DOCTOR,
     hosts::{self, Host, TIMEOUT},
     poll,
 };
+
+use crate::withdrawal::clients::ConsulRpc;
 
 /// A client agent's certificate is so short-lived that it can expire during an election. Requests
 /// are held for long enough to cover both the election and the renewal on a busy machine.
@@ -64,10 +67,19 @@ fn await_renewals(hosts: &[&Host], count: usize) {
     }
 }
 
-fn await_expiry(server: &Host) {
+/// Returns the end of a server's certificate, in seconds since the Unix epoch.
+fn expiry(server: &Host) -> u64 {
     let end = pki::describe_certificate(&file(server, "server.pem")).unwrap().not_after;
-    let end = (end.0 / 1_000_000_000).unsigned_abs();
-    wait("the expiry", || UNIX_EPOCH.elapsed().unwrap().as_secs() > end);
+    (end.0 / 1_000_000_000).unsigned_abs()
+}
+
+fn now() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap().as_secs()
+}
+
+fn await_expiry(server: &Host) {
+    let end = expiry(server);
+    wait("the expiry", || now() > end);
 }
 
 fn await_write(host: &Host, token: &str) {
@@ -86,6 +98,7 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
     hosts::test(|network| {
         let [s1, s2, s3, c1, west, s4] = network.hosts(["s1", "s2", "s3", "c1", "west", "s4"]);
         west.extra_hcl(HCL);
+        s4.extra_hcl(r#"agent_ca { cert_ttl = "1h" }"#);
         let west_init = west.start("consul cluster init -datacenter west -service web");
         let token = set_up([&s1, &s2, &s3, &c1]);
         west_init.wait_ready();
@@ -104,8 +117,7 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
             let rotated = c1.run(&format!("consul cluster rotate-ca -format=json -token {token}"));
             assert_eq!(rotated.json()["Complete"], true, "{}", rotated.text());
             [&s1, &s2, &s3, &c1].iter().for_each(|host| await_generation(host, 2));
-            let doctor = s1.run("consul doctor -format=json").stdout;
-            assert!(doctor.contains("\"Findings\""), "{doctor}");
+            let doctor = s1.eventually(DOCTOR, "\"Findings\"");
             assert!(!doctor.contains("\"certificate.") && !doctor.contains("agent-ca"), "{doctor}");
             s1.kill();
             await_write(&c1, &token);
@@ -130,6 +142,15 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
             });
         });
 
+        // With the key of generation 2, s1 could issue itself a certificate like that of s4, which
+        // outlasts the test. Its own has expired, and would be refused for that alone.
+        wait("a lasting certificate", || expiry(&s4) > now() + 1_800);
+        let certificate = file(&s4, "server.pem");
+        let ping = |server: &Host| ConsulRpc::connect(&s1, server, &certificate)?.ping();
+        for server in [&s2, &s3, &s4] {
+            poll::until(TIMEOUT, || ping(server)).unwrap();
+        }
+
         // The lost server holds up the next rotation until it is removed, and is then refused.
         let consul = format!("CONSUL_HTTP_TOKEN={token} consul");
         let stuck = s2.fails(&format!("{consul} cluster rotate-ca -timeout 0s"));
@@ -138,12 +159,17 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         // The leader cannot know that s1 lacks the key of generation 3, so it rotates once more.
         assert!(s2.ok(&format!("{consul} cluster remove s1")).contains("Begin a rotation"));
         [&s2, &s3, &s4, &c1].iter().for_each(|host| await_generation(host, 4));
+        for server in [&s2, &s3, &s4] {
+            // No attempt may succeed, but a reset can overtake the alert.
+            wait("the TLS alert", || ping(server).unwrap_err().to_string().contains("UnknownCA"));
+        }
+
+        // The notice of its removal reaches s1 although it has missed two generations.
         restart(&s1);
-        // It can learn of its removal, and exit, before it has presented a renewed certificate.
-        wait("the refusal", || {
-            let log = s1.jobs().last().unwrap().output().text();
-            log.contains("UnknownCA") || log.contains("this host was removed from the cluster")
-        });
+        let exit = s1.jobs().last().unwrap().wait();
+        assert_eq!(exit.code, Some(78), "{}", exit.text());
+        assert!(exit.text().contains("states that this host was removed"), "{}", exit.text());
+        assert!(s1.data_dir().join("removed").exists());
         await_generation(&s1, 2);
         assert!(!s2.ok(&format!("{consul} operator raft list-peers")).contains("s1 "));
 
@@ -174,7 +200,12 @@ fn hosts_recover_after_missing_an_expiry_and_a_rotation() {
         }
         // The wait outlasts the removal from Raft, which autopilot would also make.
         s1.ok(&format!("consul operator raft remove-peer -address {}:8300", s3.address));
-        s1.eventually("consul doctor || true", "waits for s3, which is not in the cluster");
+        s1.wait_for_finding(
+            DOCTOR,
+            0,
+            "agent-ca.rotation",
+            "waits for s3, which is not in the cluster",
+        );
         await_expiry(&s3);
         restart(&s3);
         servers.iter().for_each(|server| await_generation(server, 2));
@@ -211,10 +242,15 @@ fn ca_is_replaced_before_it_expires_and_a_failed_renewal_is_a_finding() {
 
         let obstacle = directory.join("server.pem.new");
         wait("the end of a write", || fs::create_dir(&obstacle).is_ok());
-        server.eventually("consul doctor || true", "s1 cannot renew its certificate files");
+        server.wait_for_finding(
+            DOCTOR,
+            0,
+            "failure.agent-ca",
+            "s1 cannot renew its certificate files",
+        );
         fs::remove_dir(obstacle).unwrap();
         await_generation(&server, 3);
-        assert!(!server.run("consul doctor").stdout.contains("cannot renew"));
+        assert!(!server.eventually(DOCTOR, "").contains("failure.agent-ca"));
         let mode = fs::metadata(directory.join("server.pem")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     });

@@ -76,10 +76,10 @@ fn connect_rpc(from: &Host, server: &Host, first_byte: u8, pem: &str) -> Outcome
 }
 
 /// A connection in the protocol of Consul's client agents.
-pub(super) struct ConsulRpc(Tls);
+pub(crate) struct ConsulRpc(Tls);
 
 impl ConsulRpc {
-    pub(super) fn connect(from: &Host, server: &Host, pem: &str) -> Outcome<Self> {
+    pub(crate) fn connect(from: &Host, server: &Host, pem: &str) -> Outcome<Self> {
         let mut stream = connect_rpc(from, server, 0x03, pem)?;
         stream.write_all(&[0x00])?;
         Ok(Self(stream))
@@ -100,7 +100,7 @@ impl ConsulRpc {
         Ok(body)
     }
 
-    pub(super) fn ping(&mut self) -> Outcome {
+    pub(crate) fn ping(&mut self) -> Outcome {
         self.call("Status.Ping", &json!({})).map(drop)
     }
 
