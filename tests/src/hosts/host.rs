@@ -162,8 +162,22 @@ impl Host {
     /// Repeats a line until it exits with `exit_code` and its standard output contains `text`.
     #[track_caller]
     pub fn eventually_exits(&self, line: &str, exit_code: i32, text: &str) -> String {
+        self.eventually_inspecting(line, exit_code, text, |_| {})
+    }
+
+    /// Like [`Self::eventually_exits`], and passes the output of every attempt to `inspect`, which
+    /// can check that something never appears.
+    #[track_caller]
+    pub fn eventually_inspecting(
+        &self,
+        line: &str,
+        exit_code: i32,
+        text: &str,
+        mut inspect: impl FnMut(String),
+    ) -> String {
         let outcome = poll::until(TIMEOUT, || {
             let output = self.run(line);
+            inspect(output.text());
             let is_expected = output.code == Some(exit_code) && output.stdout.contains(text);
             if is_expected { Ok(output.stdout) } else { Err(output) }
         });

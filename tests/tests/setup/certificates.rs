@@ -117,8 +117,12 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
             let rotated = c1.run(&format!("consul cluster rotate-ca -format=json -token {token}"));
             assert_eq!(rotated.json()["Complete"], true, "{}", rotated.text());
             [&s1, &s2, &s3, &c1].iter().for_each(|host| await_generation(host, 2));
-            let doctor = s1.eventually(DOCTOR, "\"Findings\"");
-            assert!(!doctor.contains("\"certificate.") && !doctor.contains("agent-ca"), "{doctor}");
+            s1.eventually_inspecting(DOCTOR, 0, "\"Findings\"", |doctor| {
+                assert!(
+                    !doctor.contains("\"certificate.") && !doctor.contains("agent-ca"),
+                    "{doctor}"
+                );
+            });
             s1.kill();
             await_write(&c1, &token);
             await_renewals(&[&s2, &s3, &c1], 1);
@@ -250,7 +254,9 @@ fn ca_is_replaced_before_it_expires_and_a_failed_renewal_is_a_finding() {
         );
         fs::remove_dir(obstacle).unwrap();
         await_generation(&server, 3);
-        assert!(!server.eventually(DOCTOR, "").contains("failure.agent-ca"));
+        server.eventually_inspecting(DOCTOR, 0, "", |doctor| {
+            assert!(!doctor.contains("failure.agent-ca"), "{doctor}");
+        });
         let mode = fs::metadata(directory.join("server.pem")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     });

@@ -91,7 +91,7 @@ fn no_report_log_or_error_contains_a_secret() {
         }
         for (command, exit_code) in DIAGNOSES {
             let line = format!("consul {command} 2>&1");
-            outputs.push((command, server.eventually_exits(&line, exit_code, "")));
+            server.eventually_inspecting(&line, exit_code, "", |it| outputs.push((command, it)));
         }
         for token in [&*join_token, peering_token] {
             for command in MISTAKES {

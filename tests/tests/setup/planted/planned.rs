@@ -117,10 +117,15 @@ fn finding_lists_the_change_that_preceded_the_failure() {
         {
             call(web).unwrap_err();
             let line = format!("consul {report}");
-            let text = east.server.eventually_exits(&east.as_operator(&line), 1, "");
+            // Without further calls, the failures would become a warning.
+            let fail_again = |_| assert!(call(web).is_err());
+            let text =
+                east.server.eventually_inspecting(&east.as_operator(&line), 1, "", fail_again);
             assert!(text.contains(change) && text.contains("\"Since\""), "{report}: {text}");
-            let text = web.eventually_exits(&line, 1, "");
-            assert!(!text.contains("by token"), "{report}: {text}");
+            web.eventually_inspecting(&line, 1, "", |text| {
+                assert!(!text.contains("by token"), "{report}: {text}");
+                fail_again(text);
+            });
         }
 
         // A host's token lacks acl:read.
