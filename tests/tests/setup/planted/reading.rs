@@ -44,6 +44,10 @@ fn printed_commands_inspect_an_unreachable_peer() {
         expect_output(clusters, PEERING_DOCTOR, "consul members", &["east-server"]);
         expect_output(clusters, TRACE, "peering doctor", &["no response from"]);
         expect_output(&[&east, &west], PEERING_DOCTOR, "peering doctor", &["no response from"]);
+        west.server.eventually_exits(&west.as_operator(PEERING_DOCTOR), 1, "Until it reconnects");
+        west.clients[0].eventually_inspecting(PEERING_DOCTOR, 1, "no response from", |report| {
+            assert!(!report.contains("Until it reconnects"), "a host read the imports: {report}");
+        });
 
         east.clients[0].ok("consul maint -enable -reason repairs");
         east.server.eventually(&east.as_operator("consul watch -type checks"), "repairs");
