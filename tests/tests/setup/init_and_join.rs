@@ -323,3 +323,20 @@ fn only_the_saved_token_bootstraps_acls_and_only_once() {
         assert_contains(&host.fails("consul acl token list"), &["ACL not found"]);
     });
 }
+
+#[test]
+fn join_repeats_a_handshake_that_times_out() {
+    hosts::test(|network| {
+        let [server, client] = network.hosts(["s1", "c1"]);
+        let token = server.init("").join_tokens().pop().unwrap();
+        let silent = client.inside(|| TcpListener::bind("127.0.0.1:9300")).unwrap();
+        silent.set_nonblocking(true).unwrap();
+        client.iptables("-t nat -A OUTPUT -p tcp --dport 8300 -j REDIRECT --to-ports 9300");
+        let join = client.start(&format!("consul cluster join {token}"));
+        let _unanswered = poll::until(hosts::TIMEOUT, || silent.accept()).unwrap();
+        // Deleting the only rule would stop connection tracking, and so reset that connection.
+        client.iptables("-t nat -I OUTPUT -j ACCEPT");
+        join.wait_ready();
+        server.eventually("consul members", "c1");
+    });
+}

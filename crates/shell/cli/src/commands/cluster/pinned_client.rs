@@ -106,7 +106,9 @@ impl PinnedClient {
         let body = body.context("Cannot join").map_err(RequestError::Final)?;
         let client = rpc::Client::new(hello, Arc::new(Connected(Mutex::new(Some(stream)))), tls);
         let call = client.call(server, rpc::Lane::Request, rpc::JOIN_METHOD, body.into());
+        let start = Instant::now();
         let response = timeout(REQUEST_TIMEOUT, call).await;
+        let is_late = Instant::now() >= start + rpc::SILENCE_TIMEOUT;
         client.shutdown().await;
         if let Some(error) = verifier.take_failure() {
             return Err(RequestError::Server(error.to_string()));
@@ -120,9 +122,17 @@ impl PinnedClient {
             }) => RequestError::Transient(format!(
                 "{cause}; run `consul doctor` on a server, and repeat the command"
             )),
-            error => RequestError::Server(format!(
-                "{error}; check that the address still belongs to a server of the cluster"
-            )),
+            error => {
+                let cause = format!(
+                    "{error}; check that the address still belongs to a server of the cluster"
+                );
+                // The handshake also times out if either host is only busy.
+                if is_late && matches!(error, rpc::CallError::NotSent(_)) {
+                    RequestError::Transient(cause)
+                } else {
+                    RequestError::Server(cause)
+                }
+            }
         })?;
         // Do not report the decoder's error, because it could quote a secret from the response.
         match msgpack::read::<JoinResponse>(&response) {
