@@ -45,11 +45,12 @@ pub fn withheld(name: &str, cause: &str) -> Finding {
 }
 
 pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
-    let mut groups: BTreeMap<(Code, u8), Vec<(&str, Finding)>> = BTreeMap::new();
+    let mut groups: BTreeMap<_, Vec<(&str, Finding)>> = BTreeMap::new();
     for probe in survey.probes.iter().filter(|probe| probe.name != asked) {
         for finding in own_findings(probe, asked).into_iter().chain(silence(probe, &survey.server))
         {
-            let key = (finding.code.clone(), finding.status.severity());
+            // An unreachable agent's finding may become a warning, so it must not stand for others.
+            let key = (finding.code.clone(), finding.status.severity(), probe.is_unreachable());
             groups.entry(key).or_default().push((&probe.name, finding));
         }
     }

@@ -550,7 +550,14 @@ fn unchecked_client_agent_is_a_warning_only_if_it_is_unreachable() {
         (Outcome::Rejected(cause.to_owned()), Status::Unknown),
     ] {
         let probe = Probe { node_id: String::new(), name: "c1".to_owned(), address: None, outcome };
-        let survey = ClientSurvey { server: "s1".to_owned(), probes: vec![probe], error: None };
+        let absent = |name: &str| Probe {
+            name: name.to_owned(),
+            outcome: Outcome::Unreachable(String::new()),
+            ..probe.clone()
+        };
+        // Only the first three findings of a kind are shown in full.
+        let probes = vec![absent("a1"), absent("a2"), absent("a3"), probe];
+        let survey = ClientSurvey { server: "s1".to_owned(), probes, error: None };
         let findings = clients::findings(&survey, "s1");
         let leader = Some("s1".to_owned());
         let mut report = ClusterReport { leader, findings, ..ClusterReport::default() };
