@@ -266,8 +266,11 @@ impl Host {
     #[track_caller]
     pub fn iptables(&self, arguments: &str) -> String {
         const IPTABLES: &str = "XTABLES_LOCKFILE=.xtables.lock iptables";
-        static PROBE: OnceLock<Output> = OnceLock::new();
-        let probe = PROBE.get_or_init(|| self.run(&format!("{IPTABLES} -S")));
+        static FILTER: OnceLock<Output> = OnceLock::new();
+        static NAT: OnceLock<Output> = OnceLock::new();
+        let (probe, table) =
+            if arguments.starts_with("-t nat") { (&NAT, "nat") } else { (&FILTER, "filter") };
+        let probe = probe.get_or_init(|| self.run(&format!("{IPTABLES} -t {table} -S")));
         if probe.code != Some(0) {
             project::skip(&format!("iptables does not work in a namespace: {}", probe.stderr));
         }
