@@ -26,6 +26,12 @@ pub struct Cluster {
     pub tls: Option<UpstreamTls>,
     /// Timeout for connecting to an endpoint, including the TLS handshake.
     pub connect_timeout: Duration,
+    /// `false` if `connect_timeout` is a default, so that the built-in proxy may fail over sooner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_timeout_configured: bool,
+    /// Set for the built-in proxy if a terminating gateway links the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_terminating_gateway: bool,
     pub load_balancer: Option<LoadBalancer>,
     pub limits: Option<UpstreamLimits>,
     pub passive_health_check: Option<PassiveHealthCheck>,
@@ -114,6 +120,8 @@ impl Cluster {
             protocol: Protocol::Tcp,
             tls: None,
             connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
+            is_timeout_configured: false,
+            has_terminating_gateway: false,
             load_balancer: None,
             limits: None,
             passive_health_check: None,
@@ -121,6 +129,13 @@ impl Cluster {
             is_last_resort: false,
             requires_close_notify: false,
             transport: Transport::Direct,
+        }
+    }
+
+    pub(crate) const fn configure_timeout(&mut self, timeout: Option<Duration>) {
+        if let Some(timeout) = timeout {
+            self.connect_timeout = timeout;
+            self.is_timeout_configured = true;
         }
     }
 }

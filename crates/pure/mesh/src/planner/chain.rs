@@ -148,8 +148,7 @@ impl Builder<'_> {
         clusters.extend(self.replace_other_datacenters(chain, &targets, options));
         let connect_timeout = self.configured_connect_timeout(resolver, target);
         let mut clusters = clusters.into_iter().map(|mut named| {
-            named.cluster.connect_timeout =
-                connect_timeout.unwrap_or(named.cluster.connect_timeout);
+            named.cluster.configure_timeout(connect_timeout);
             named.cluster.load_balancer = load_balancer.clone();
             named.configured(protocol, &options.settings)
         });

@@ -58,7 +58,7 @@ impl NamedCluster {
     pub(super) fn configured(mut self, protocol: Protocol, options: &UpstreamOptions) -> Self {
         let cluster = &mut self.cluster;
         cluster.protocol = protocol;
-        cluster.connect_timeout = options.connect_timeout.unwrap_or(cluster.connect_timeout);
+        cluster.configure_timeout(options.connect_timeout);
         cluster.limits = options.limits.clone();
         cluster.passive_health_check = options.passive_health_check.clone();
         self
@@ -96,7 +96,10 @@ impl Builder<'_> {
             sni: sni.unwrap_or(&cluster_name).to_ascii_lowercase().into(),
             spiffe_ids: vec![service_uri(&id).into()],
         });
-        let cluster = Cluster { tls, ..self.query_cluster(&description, query) };
+        let has_terminating_gateway =
+            self.is_built_in && tls.is_some() && self.reader.has_terminating_gateway(tenancy, name);
+        let cluster =
+            Cluster { tls, has_terminating_gateway, ..self.query_cluster(&description, query) };
         NamedCluster { name: cluster_name, cluster }
     }
 

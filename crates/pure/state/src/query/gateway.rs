@@ -122,6 +122,11 @@ const SERVICE_KIND: &str = "service";
 const DESTINATION_KIND: &str = "destination";
 
 impl Reader<'_> {
+    /// Returns `true` if the config entry of a terminating gateway links the service, unfiltered.
+    pub fn has_terminating_gateway(&self, tenancy: &Tenancy, service: &ServiceName) -> bool {
+        !gateways_for(self, &ServiceKind::TerminatingGateway, tenancy, service).is_empty()
+    }
+
     /// Returns the imported instances that accept mesh connections, unfiltered. The only dependency
     /// is the peer's range of instances, which a change of health does not touch.
     pub fn imported_mesh_instances(&self, scope: &Scope) -> Vec<Arc<NodeService>> {
