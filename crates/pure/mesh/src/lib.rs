@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! PlanQuery ──► Plan ─┬─ listeners: TLS, intentions, routes ──► authorize, request
-//!                     ├─ clusters ──► EndpointsQuery ──► Endpoints ──► choose
+//!                     ├─ clusters ──► EndpointsQuery ──► Endpoints ──► endpoint_health
 //!                     └─ trust: local and peer CA roots
 //! ```
 //!
@@ -42,6 +42,7 @@ pub mod released;
 pub mod access_log;
 pub mod builtin;
 mod choose;
+pub mod endpoint_health;
 pub mod failover;
 pub mod flow_control;
 pub mod traffic;

@@ -18,6 +18,8 @@ use model::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use state::tree::{Difference, Item, Tree};
 
+use crate::sidecar::HostPort;
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Endpoint {
@@ -41,6 +43,10 @@ pub enum Health {
 impl Endpoint {
     pub fn proximity(&self, caller: &Locality) -> Proximity {
         caller.proximity(self.locality.as_deref())
+    }
+
+    pub(crate) fn host_port(&self) -> HostPort {
+        HostPort { address: self.address.clone(), port: self.port }
     }
 
     /// Returns the endpoint's identity in a list.
@@ -199,7 +205,7 @@ impl EndpointList {
 
     /// Returns the sum of the endpoints' hashes. It reveals accidental differences between two
     /// copies of a list, but is not cryptographically secure.
-    pub(super) fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         totals(&self.0).digest
     }
 
@@ -242,7 +248,7 @@ impl EndpointList {
         node.items().iter().find(|endpoint| is_selected(weight(endpoint)))
     }
 
-    pub(super) fn get(&self, key: (&str, u16)) -> Option<&Endpoint> {
+    pub(crate) fn get(&self, key: (&str, u16)) -> Option<&Endpoint> {
         let (position, is_found) = self.search(key);
         self.0.get(position).filter(|_| is_found)
     }
