@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use mesh::{
     BindAddress, DefaultPolicy, HostPort, Trust,
     plan::{
-        self, Authorization, ChainMatch, Direction, Discovery, DownstreamTls, Endpoint, Endpoints,
-        FilterChain, Forwarding, Health, Http, Identity, Listener, Plan, Protocol, ProxyKind,
-        Route, Update,
+        self, Authorization, ChainMatch, Direction, Discovery, DownstreamTls, FilterChain,
+        Forwarding, Http, Identity, Listener, Plan, Protocol, ProxyKind, Route, Update,
     },
 };
 use model::{config_entry::RequestNormalization, intention::Service};
@@ -23,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     cluster::{Cluster, now},
-    sidecar::{connect, connect_tls, free_port},
+    sidecar::{connect, connect_tls, endpoints, free_port},
     wait::with_timeout,
 };
 
@@ -44,15 +43,7 @@ fn db_identity() -> Identity {
 }
 
 pub(crate) fn static_cluster(ports: &[u16]) -> plan::Cluster {
-    let endpoint = |port: &u16| Endpoint {
-        address: "127.0.0.1".into(),
-        port: *port,
-        weight: 1,
-        health: Health::Healthy,
-        locality: None,
-    };
-    let endpoints = Endpoints::new(ports.iter().map(endpoint).collect(), None);
-    let cluster = plan::Cluster::new("app".into(), Discovery::Static(endpoints));
+    let cluster = plan::Cluster::new("app".into(), Discovery::Static(endpoints(ports)));
     plan::Cluster { protocol: Protocol::Http, ..cluster }
 }
 

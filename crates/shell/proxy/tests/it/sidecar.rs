@@ -184,7 +184,7 @@ pub(crate) fn endpoints(ports: &[u16]) -> Endpoints {
         health: Health::Healthy,
         locality: None,
     };
-    Endpoints::new(ports.iter().map(endpoint).collect(), None)
+    Endpoints::new(BTreeSet::from_iter(ports).into_iter().map(endpoint).collect(), None)
 }
 
 /// Returns a cluster without TLS.

@@ -288,12 +288,21 @@ pub(crate) async fn call_name(
     name: &str,
     application: &TcpListener,
 ) -> (TcpStream, TcpStream) {
-    let (caller, hello) = send_client_hello(port, name).await;
-    let (mut callee, _) = with_timeout("the call arrives", application.accept()).await.unwrap();
-    let mut received = vec![0; hello.len()];
-    callee.read_exact(&mut received).await.unwrap();
-    assert_eq!(received, hello);
-    (caller, callee)
+    let (mut caller, hello) = send_client_hello(port, name).await;
+    loop {
+        let (mut callee, _) = with_timeout("the call arrives", application.accept()).await.unwrap();
+        let mut received = vec![0; 5];
+        callee.read_exact(&mut received).await.unwrap();
+        received.resize(5 + usize::from(u16::from_be_bytes([received[3], received[4]])), 0);
+        callee.read_exact(&mut received[5..]).await.unwrap();
+        // Respond as a sidecar would. If that is late, the gateway sends a probe.
+        let responded = callee.write_u8(0x16).await;
+        if !String::from_utf8_lossy(&received).contains("consul-probe") {
+            assert_eq!((received, responded.ok()), (hello, Some(())));
+            assert_eq!(with_timeout("the response", caller.read_u8()).await.unwrap(), 0x16);
+            return (caller, callee);
+        }
+    }
 }
 
 /// Starts a call with a small receive buffer. Gateways pass through whatever follows its hello.
