@@ -6,7 +6,7 @@ use crate::plan::{Endpoint, EndpointList, Health, mix};
 
 /// Picks a random healthy endpoint among those for which `usable` returns `true`, with probability
 /// proportional to its weight. `random` must be a fresh random number for each connection.
-pub fn choose(
+pub(crate) fn choose(
     endpoints: &EndpointList,
     random: u64,
     usable: impl Fn(&Endpoint) -> bool,
@@ -30,7 +30,7 @@ pub fn choose(
 
 /// Like [`choose`], but by weighted rendezvous hashing: equal hashes pick the same endpoint in
 /// every proxy, and the loss of an endpoint moves only the hashes that picked it.
-pub fn choose_by_hash(
+pub(crate) fn choose_by_hash(
     endpoints: &EndpointList,
     hash: u64,
     usable: impl Fn(&Endpoint) -> bool,
@@ -47,7 +47,7 @@ pub fn choose_by_hash(
 
 /// Like [`choose`], or [`choose_by_hash`] if there is a `hash`, among the usable endpoints that are
 /// nearest to `caller`.
-pub fn choose_nearest<'l>(
+pub(crate) fn choose_nearest<'l>(
     endpoints: &'l EndpointList,
     caller: &Locality,
     hash: Option<u64>,

@@ -55,7 +55,6 @@ pub mod consul_agent;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};
-pub use choose::{choose, choose_by_hash, choose_nearest};
 pub use inbound::{rules_for, trust_for};
 pub use rule::{Rule, rules};
 pub use sidecar::{

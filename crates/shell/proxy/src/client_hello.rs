@@ -1,15 +1,38 @@
-//! Reads the server name of a TLS ClientHello without answering it.
+//! Reads the server name of a TLS ClientHello without answering it, and writes that of a probe.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use connector::gateway_report::ReportRequest;
-use rustls::server::Acceptor;
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName,
+    server::Acceptor,
+};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Maximum number of bytes that are read in search of a server name.
 pub(crate) const MAX_CLIENT_HELLO: usize = 32 * 1024;
 /// Fits a ClientHello with a post-quantum key share.
 const READ_SIZE: usize = 2048;
+/// The ALPN protocol that marks a probe, so that a gateway does not count it as a call.
+const PROBE_PROTOCOL: &[u8] = b"consul-probe";
+/// A gateway's response to a probe: the TLS alert `close_notify`.
+pub(crate) const PROBE_RESPONSE: &[u8] = &[0x15, 3, 3, 0, 2, 1, 0];
+
+/// Returns the ClientHello of a probe.
+pub(crate) fn probe(name: ServerName<'static>) -> io::Result<Vec<u8>> {
+    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_root_certificates(RootCertStore::empty())
+        .with_no_client_auth();
+    // A server would log an error if it had no protocol in common.
+    config.alpn_protocols = [PROBE_PROTOCOL, b"h2", b"http/1.1"].map(<[u8]>::to_vec).into();
+    let mut bytes = Vec::new();
+    ClientConnection::new(Arc::new(config), name)
+        .map_err(io::Error::other)?
+        .write_tls(&mut bytes)?;
+    Ok(bytes)
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct ClientHello {
@@ -18,6 +41,7 @@ pub(crate) struct ClientHello {
     /// In lowercase. `None` if the client sent no name, or no valid ClientHello within the limit.
     pub(crate) server_name: Option<String>,
     pub(crate) report: Option<ReportRequest>,
+    pub(crate) is_probe: bool,
 }
 
 impl ClientHello {
@@ -45,7 +69,8 @@ impl ClientHello {
                 let server_name = hello.server_name().map(str::to_ascii_lowercase);
                 let report =
                     hello.alpn().and_then(|mut it| it.find_map(ReportRequest::from_protocol));
-                return Ok(Self { bytes, server_name, report });
+                let is_probe = hello.alpn().and_then(|mut it| it.next()) == Some(PROBE_PROTOCOL);
+                return Ok(Self { bytes, server_name, report, is_probe });
             }
         }
         Ok(Self { bytes, ..Self::default() })
@@ -54,24 +79,13 @@ impl ClientHello {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use proptest::{collection::vec, prelude::*};
-    use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs};
     use tokio::io::AsyncWriteExt;
 
     use super::*;
 
     fn hello_for(name: &'static str) -> Vec<u8> {
-        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(RootCertStore::empty())
-            .with_no_client_auth();
-        let mut client = ClientConnection::new(Arc::new(config), name.try_into().unwrap()).unwrap();
-        let mut bytes = Vec::new();
-        client.write_tls(&mut bytes).unwrap();
-        bytes
+        probe(name.try_into().unwrap()).unwrap()
     }
 
     /// Reads `input` in pieces of at most `chunk_size` bytes.
@@ -99,7 +113,7 @@ mod tests {
             let input = hello_for("DB.east.Consul");
             let hello = read(&input, chunk_size).unwrap();
             prop_assert_eq!(hello.server_name.as_deref(), Some("db.east.consul"));
-            prop_assert_eq!(hello.bytes, input);
+            prop_assert_eq!((hello.bytes, hello.is_probe), (input, true));
         }
 
         #[test]

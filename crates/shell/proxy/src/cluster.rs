@@ -1,20 +1,27 @@
-//! The clusters of the current plan, and the choice of an endpoint.
+//! The clusters of the current plan, and their endpoints.
+
+mod health;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fmt,
     hash::{Hash, Hasher},
-    sync::Arc,
-    time::Instant,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use mesh::{
-    ApplicationAddress, HostPort, choose, choose_by_hash, choose_nearest,
-    plan::{self, Discovery, Endpoint, EndpointsQuery, Plan, Transport, UpstreamError},
+    ApplicationAddress, HostPort,
+    endpoint_health::ClusterHealth,
+    plan::{
+        self, Discovery, Endpoint, Endpoints, EndpointsQuery, Plan, Transport, UpstreamError,
+        UpstreamTls,
+    },
 };
-use model::Str;
-use parking_lot::Mutex;
+use model::{Str, config_entry::UpstreamLimits};
+use parking_lot::MutexGuard;
+use rustls::pki_types::ServerName;
 
+pub(crate) use self::health::{Health, now};
 use crate::{
     endpoints::EndpointsSlot,
     stats::{ClusterEntry, ClusterStats},
@@ -27,18 +34,22 @@ pub(crate) type Slots = HashMap<EndpointsQuery, Arc<EndpointsSlot>>;
 /// A cluster with its TLS configuration. An update replaces it only if one of the two changed.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    name: Str,
+    pub(crate) name: Str,
     pub(crate) config: plan::Cluster,
     pub(crate) tls: Option<ClientTls>,
     pub(crate) stats: Arc<ClusterStats>,
     endpoints: Option<Arc<EndpointsSlot>>,
-    /// Recently unreachable endpoints, each with the end of its ejection. Clusters do not share
-    /// them, because a gateway may forward one server name and refuse another.
-    ejected: Mutex<HashMap<HostPort, Instant>>,
+    /// `None` without endpoints to choose from, as for the application.
+    pub(crate) health: Option<Arc<Health>>,
 }
 
 /// Builds the clusters of `plan`. `slots` has an entry for each of its queries.
 pub(crate) fn build(plan: &Plan, leaves: &Leaves, slots: &Slots, previous: &Clusters) -> Clusters {
+    let members = plan.clusters.values().flat_map(|config| match &config.discovery {
+        Discovery::Failover(names) => &names[..],
+        _ => &[],
+    });
+    let members: HashSet<&Str> = members.collect();
     let build_one = |(name, config): (&Str, &plan::Cluster)| {
         let tls = config.tls.as_ref().map(|tls| ClientTls::new(plan, tls, leaves));
         let previous = previous.get(name);
@@ -52,17 +63,39 @@ pub(crate) fn build(plan: &Plan, leaves: &Leaves, slots: &Slots, previous: &Clus
                 None
             }
         };
+        let health = match previous.filter(|old| old.config == *config) {
+            Some(old) => old.health.clone(),
+            None => tunnel_endpoint(config)
+                .or_else(|| endpoints.clone())
+                .map(|endpoints| Health::new(config, endpoints, members.contains(name))),
+        };
         let cluster = Cluster {
             name: name.clone(),
             config: config.clone(),
             tls,
             stats: previous.map(|old| Arc::clone(&old.stats)).unwrap_or_default(),
             endpoints,
-            ejected: Mutex::default(),
+            health,
         };
         (name.clone(), Arc::new(cluster))
     };
+    for (name, old) in previous {
+        if let Some(health) = &old.health
+            && plan.clusters.get(name) != Some(&old.config)
+        {
+            health.is_removed.store(true, Relaxed);
+        }
+    }
     plan.clusters.iter().map(build_one).collect()
+}
+
+/// Returns the endpoint that stands for all tunnels of a peering, and names them in messages.
+fn tunnel_endpoint(config: &plan::Cluster) -> Option<Arc<EndpointsSlot>> {
+    let Transport::Tunnel(_) = config.transport else { return None };
+    let health = plan::Health::Healthy;
+    let endpoint =
+        Endpoint { address: "tunnel".into(), port: 0, weight: 1, health, locality: None };
+    Some(EndpointsSlot::new(Endpoints::new(vec![endpoint].into(), None)))
 }
 
 impl Cluster {
@@ -76,56 +109,23 @@ impl Cluster {
         }
     }
 
-    /// Picks a healthy endpoint that is not in `tried`. Ejected endpoints are skipped unless
-    /// `is_last_resort` is set.
-    pub(crate) fn pick(
-        self: &Arc<Self>,
-        hash: Option<u64>,
-        tried: &[Target],
-        is_last_resort: bool,
-    ) -> Option<Target> {
-        let target = |address| Target { cluster: Arc::clone(self), address };
-        if self.tls.as_ref().is_some_and(|tls| tls.config().is_err()) {
-            return None;
-        }
-        if let Discovery::Application(address) = &self.config.discovery {
-            return Some(target(address.clone())).filter(|target| !tried.contains(target));
-        }
-        if let Transport::Tunnel(_) = self.config.transport {
-            // The address only names the next hop in messages.
-            let address = ApplicationAddress::Tcp(HostPort { address: "tunnel".into(), port: 0 });
-            return Some(target(address)).filter(|target| !tried.contains(target));
-        }
-        let endpoints = self.endpoints.as_ref()?.get();
-        let ejected = self.ejected.lock();
-        let now = (!is_last_resort && !ejected.is_empty()).then(Instant::now);
-        let is_ejected = |endpoint: &Endpoint| {
-            now.is_some_and(|now| ejected.get(&host_port(endpoint)).is_some_and(|end| *end > now))
-        };
-        let is_tried = |endpoint: &Endpoint| {
-            tried.iter().any(|target| target.cluster.name == self.name && target.is(endpoint))
-        };
-        let is_usable = |endpoint: &Endpoint| !is_tried(endpoint) && !is_ejected(endpoint);
-        let policy = self.config.load_balancer.as_ref().map(|balancer| &*balancer.policy);
-        let hash = hash.filter(|_| matches!(policy, Some("ring_hash" | "maglev")));
-        let endpoint = match (&self.config.preferred_locality, hash) {
-            (Some(own), _) => {
-                choose_nearest(&endpoints.endpoints, own, hash, rand::random(), is_usable)
-            }
-            (None, Some(hash)) => choose_by_hash(&endpoints.endpoints, hash, is_usable),
-            (None, None) => choose(&endpoints.endpoints, rand::random(), is_usable),
-        }?;
-        Some(target(ApplicationAddress::Tcp(host_port(endpoint))))
+    pub(crate) fn has_usable_tls(&self) -> bool {
+        self.tls.as_ref().is_none_or(|tls| tls.config().is_ok())
     }
 
-    /// Returns the target that is the same endpoint as `old`, if that is still a healthy one.
-    pub(crate) fn find(self: &Arc<Self>, old: &Target) -> Option<Target> {
-        let endpoints = self.endpoints.as_ref()?.get();
-        choose(&endpoints.endpoints, 0, |endpoint| old.is(endpoint))?;
-        Some(Target { cluster: Arc::clone(self), address: old.address.clone() })
+    pub(crate) fn passes_tls_through(&self) -> bool {
+        self.health.as_ref().is_some_and(|it| !it.passthrough_name.lock().is_empty())
     }
 
-    /// Explains why [`Self::pick`] found nothing.
+    /// Returns the name for a ClientHello, or `None` unless the endpoints speak TLS.
+    pub(crate) fn server_name(&self) -> Option<ServerName<'static>> {
+        self.tls.as_ref().map(ClientTls::server_name).or_else(|| {
+            let name = self.health.as_ref()?.passthrough_name.lock();
+            (!name.is_empty()).then(|| pki::sni(&name))
+        })
+    }
+
+    /// Explains why a call has found no endpoint.
     pub(crate) fn unavailable_reason(&self) -> String {
         if self.config.discovery == Discovery::OriginalDestination {
             return mesh::builtin::TRANSPARENT_PROXY.to_owned();
@@ -143,10 +143,6 @@ impl Cluster {
             "none of its instances is reachable".to_owned()
         }
     }
-}
-
-fn host_port(endpoint: &Endpoint) -> HostPort {
-    HostPort { address: endpoint.address.clone(), port: endpoint.port }
 }
 
 /// One endpoint of one version of a cluster. Connections to equal targets are interchangeable.
@@ -175,28 +171,30 @@ impl Target {
         self.host_port().map(|address| &*address.address)
     }
 
-    /// Ejects the endpoint until the given time, or ends its ejection.
-    pub(crate) fn set_ejection(&self, end: Option<Instant>) {
-        let Some(address) = self.host_port() else { return };
-        let mut ejected = self.cluster.ejected.lock();
-        ejected.remove(address);
-        if let Some(end) = end {
-            let now = Instant::now();
-            ejected.retain(|_, end| *end > now);
-            ejected.insert(address.clone(), end);
-        }
+    pub(crate) fn is_proxy(&self) -> bool {
+        matches!(self.config().tls, Some(UpstreamTls::Mutual { .. }))
     }
 
-    const fn host_port(&self) -> Option<&HostPort> {
+    pub(crate) fn is_imported(&self) -> bool {
+        self.cluster.health.as_ref().is_some_and(|it| it.policy.is_imported)
+    }
+
+    /// Returns one of the cluster's limits. Zero means no limit.
+    pub(crate) fn limit(&self, field: fn(&UpstreamLimits) -> Option<i64>) -> Option<u64> {
+        let max = field(self.config().limits.as_ref()?)?;
+        u64::try_from(max).ok().filter(|max| *max > 0)
+    }
+
+    /// Gives access to the endpoint's health, for changes that start no probe and no ejection.
+    pub(crate) fn health(&self) -> Option<(MutexGuard<'_, ClusterHealth>, &HostPort)> {
+        Some((self.cluster.health.as_ref()?.state.lock(), self.host_port()?))
+    }
+
+    pub(crate) const fn host_port(&self) -> Option<&HostPort> {
         match &self.address {
             ApplicationAddress::Tcp(address) => Some(address),
             ApplicationAddress::Unix(_) => None,
         }
-    }
-
-    fn is(&self, endpoint: &Endpoint) -> bool {
-        self.host_port()
-            .is_some_and(|own| own.port == endpoint.port && own.address == endpoint.address)
     }
 }
 
@@ -210,7 +208,10 @@ impl Eq for Target {}
 
 impl Hash for Target {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (Arc::as_ptr(&self.cluster), &self.address).hash(state);
+        // Each request looks its target up twice, and each write to a hasher has a fixed cost.
+        let port = self.host_port().map_or(0, |address| address.port);
+        state.write_u64(Arc::as_ptr(&self.cluster).addr() as u64 ^ (u64::from(port) << 48));
+        state.write(self.host().unwrap_or_default().as_bytes());
     }
 }
 

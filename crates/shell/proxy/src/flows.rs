@@ -1,5 +1,6 @@
 //! The calls of each flow since the previous report to the agent.
 
+mod avoided;
 mod waiting;
 
 use std::{
@@ -17,18 +18,18 @@ use mesh::{
     ApplicationAddress,
     traffic::{Baseline, Batch, BodyKind, Report},
 };
-use model::{
-    Str,
-    mesh::traffic::{
-        Coverage, FAILURE_RETENTION, Flow, FlowKey, LastError, Reason, Traffic, WINDOW,
-    },
+use model::mesh::traffic::{
+    Coverage, FAILURE_RETENTION, FlowKey, LastError, Reason, Traffic, WINDOW,
 };
 use nix::errno::Errno;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub(crate) use self::waiting::BodyProgress;
-use self::waiting::{Bodies, Requests};
+use self::{
+    avoided::Avoided,
+    waiting::{Bodies, Requests},
+};
+pub(crate) use self::{avoided::Ejections, waiting::BodyProgress};
 
 /// Maximum number of flows in memory.
 const MAX_TRACKED: usize = 16_384;
@@ -100,7 +101,7 @@ struct Unreported {
     /// The last failure to accept connections, and its time.
     accept_error: Option<Box<(LastError, Duration)>>,
     had_stalls: bool,
-    outages: Vec<Arc<Outage>>,
+    avoided: Avoided,
 }
 
 /// The relayed connections of a flow.
@@ -112,14 +113,6 @@ struct Connections {
     answered: u64,
     stalled: u64,
     last_stall: Option<Box<LastError>>,
-}
-
-/// An endpoint that is unreachable, so that its calls go to another one.
-#[derive(Debug)]
-pub(crate) struct Outage {
-    pub(crate) endpoint: Str,
-    pub(crate) reason: Reason,
-    pub(crate) has_ended: AtomicBool,
 }
 
 impl Unreported {
@@ -151,23 +144,12 @@ impl Unreported {
         }
     }
 
-    /// Repeats the outages until they end, or the flow has been idle for a whole window.
-    fn add_outages(&mut self) {
-        let Self { batch, now, active_at, outages, .. } = self;
+    fn add_ejections(&mut self) {
+        let Self { batch, now, active_at, avoided, .. } = self;
         if !batch.is_empty() {
             *active_at = *now;
         }
-        let is_idle = now.saturating_sub(*active_at) >= WINDOW;
-        outages.retain(|outage| {
-            let has_ended = is_idle || outage.has_ended.load(Relaxed);
-            if has_ended {
-                batch.failed_dials.retain(|dial| dial.endpoint != outage.endpoint);
-                batch.reached.push(outage.endpoint.clone());
-            } else {
-                batch.add_failed_dial(outage.endpoint.clone(), outage.reason, 0);
-            }
-            !has_ended
-        });
+        avoided.report(batch, now.saturating_sub(*active_at) >= WINDOW);
     }
 }
 
@@ -245,7 +227,7 @@ impl FlowStats {
             connections: Connections::default(),
             accept_error: None,
             had_stalls: false,
-            outages: Vec::new(),
+            avoided: Avoided::default(),
         };
         Arc::new(Self {
             reaches_application: spec.reaches_application,
@@ -271,14 +253,11 @@ impl FlowStats {
         *accept_error = Some(Box::new((error, *now)));
     }
 
-    /// Records a failed dial of a call that goes on to another endpoint.
-    pub(crate) fn record_outage(&self, outage: Arc<Outage>) {
-        let Unreported { batch, outages, .. } = &mut *self.unreported.lock();
-        batch.add_failed_dial(outage.endpoint.clone(), outage.reason, 1);
-        outages.retain(|known| known.endpoint != outage.endpoint);
-        if outages.len() < Flow::MAX_FAILED_DIALS {
-            outages.push(outage);
-        }
+    /// Reports the ejected endpoints of `source`, from which a call has just chosen.
+    pub(crate) fn watch<S: Ejections + 'static>(&self, source: &Arc<S>) {
+        let Unreported { now, active_at, avoided, .. } = &mut *self.unreported.lock();
+        *active_at = *now;
+        avoided.watch(Arc::<S>::downgrade(source));
     }
 
     fn take(&self) -> Option<Batch> {
@@ -286,7 +265,7 @@ impl FlowStats {
         unreported.now += Duration::from_secs(1);
         let next_request = self.next_request.load(Relaxed);
         unreported.add_open_calls(next_request, self.after_open_ended.load(Relaxed));
-        unreported.add_outages();
+        unreported.add_ejections();
         let batch = &mut unreported.batch;
         if batch.has_failures() {
             unreported.remembered_until = unreported.now + FAILURE_RETENTION;

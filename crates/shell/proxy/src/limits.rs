@@ -15,11 +15,6 @@ pub struct Limits {
     pub max_connections: usize,
     /// Timeout for an authorization decision from the [`crate::Authority`].
     pub authorize_timeout: Duration,
-    /// Time for which an upstream instance is ejected after a failed connection attempt. An ejected
-    /// instance is tried only as a last resort.
-    pub ejection_time: Duration,
-    /// Maximum number of instances tried per outbound connection.
-    pub max_dial_attempts: usize,
     /// Grace period for open connections on shutdown or suspension, and after a gateway stops
     /// forwarding their server name.
     pub drain_timeout: Duration,
@@ -41,8 +36,6 @@ impl Default for Limits {
             max_total_handshakes: 8_192,
             max_connections: 32_768,
             authorize_timeout: Duration::from_secs(2),
-            ejection_time: Duration::from_secs(10),
-            max_dial_attempts: 5,
             drain_timeout: Duration::from_secs(10),
             linger_timeout: Duration::from_secs(600),
             half_close_interval: Duration::from_secs(15),

@@ -13,14 +13,12 @@ use model::mesh::traffic::Reason;
 use tokio::{io::AsyncWriteExt, time::timeout};
 
 use crate::{
-    dialer::{DialError, Dialer, Target, Upstream},
+    dialer::{DialError, Dialer, Dials, Permits, Selection, Target, Upstream},
     stream::Stream,
 };
 
 /// Timeout for the peer's response to the ClientHello.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of the peer's addresses in one race.
-const MAX_ADDRESSES: usize = 5;
 
 /// Returns `true` if `cluster` leads from an outbound-only gateway to a peer. Other gateways have
 /// public ports, and must not describe their network.
@@ -31,7 +29,7 @@ pub(crate) fn may_report(dialer: &Dialer, cluster: &str) -> bool {
 /// Returns the first endpoint that responds to the ClientHello, or sends `client` the cause.
 pub(crate) async fn connect(
     dialer: &Dialer,
-    cluster: &str,
+    selection: Selection<'_>,
     client: &mut Stream,
     request: ReportRequest,
 ) -> Result<Upstream, DialError> {
@@ -40,13 +38,16 @@ pub(crate) async fn connect(
     }
     let hello = client.peeked().to_vec();
     client.consume_peeked(hello.len());
-    let mut targets = Vec::new();
+    let mut dials = Dials::default();
+    let permits = Permits::default();
     let mut attempts = Vec::new();
-    while targets.len() < MAX_ADDRESSES
-        && let Ok(target) = dialer.select(cluster, &targets)
-    {
-        targets.push(target.clone());
-        attempts.push(Box::pin(send_hello(dialer, target, &hello)));
+    let mut next = dialer.select(&selection).ok();
+    while let Some(target) = next {
+        // List the addresses in the order in which they would be tried if each failed.
+        dials.add(&target);
+        dials.fail(&target, false);
+        next = dialer.select_after(&selection, &dials);
+        attempts.push(Box::pin(send_hello(dialer, target, &permits, &hello)));
     }
     let (report, error) = match race(attempts, ATTEMPT_DELAY).await {
         Some(Ok(upstream)) => return Ok(upstream),
@@ -61,10 +62,12 @@ pub(crate) async fn connect(
 async fn send_hello(
     dialer: &Dialer,
     target: Target,
+    permits: &Permits,
     hello: &[u8],
 ) -> Result<Upstream, (Report, DialError)> {
     let mut report = None;
-    let dialed = dialer.connect_reporting(&target, &mut report).await;
+    let dialed = dialer.connect_reporting(&target, permits, &mut report).await;
+    let dialed = dialed.inspect_err(|error| dialer.count_overflow(&target, error));
     let mut upstream =
         dialed.map_err(|error| (report.unwrap_or(Report::PeerUnreachable), error))?;
     let exchange = async {

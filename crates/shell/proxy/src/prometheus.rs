@@ -51,6 +51,9 @@ const CLUSTER_METRICS: &[Metric<ClusterEntry>] = &[
     ("envoy_cluster_upstream_cx_connect_fail", COUNTER, "Failed connection attempts.", |c| {
         c.stats.failed_dials.get()
     }),
+    ("envoy_cluster_outlier_detection_ejections_enforced_total", COUNTER, "Ejections.", |c| {
+        c.stats.ejections.get()
+    }),
     ("envoy_cluster_upstream_cx_overflow", COUNTER, "Connections over the limit.", |c| {
         c.stats.overflows.get()
     }),

@@ -1,5 +1,6 @@
 //! The path of an accepted connection: filter chain, TLS, authorization and forwarding.
 
+mod failure;
 mod intentions;
 
 use std::{
@@ -18,19 +19,23 @@ use mesh::{
 use model::mesh::traffic::Reason;
 use rustls::pki_types::CertificateDer;
 use tokio::{
+    io::AsyncWriteExt,
     sync::watch,
     time::{Instant, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
-use self::intentions::{authorize_by_plan, tcp_destination, wait_for_revocation};
+use self::{
+    failure::{SetupFailure, unmatched_failure},
+    intentions::{authorize_by_plan, tcp_destination, wait_for_revocation},
+};
 use crate::{
     authorizer::Authority,
     chain::{Chain, ChainHandle, ChainKey, ChainTable},
-    client_hello::ClientHello,
+    client_hello::{ClientHello, PROBE_RESPONSE},
     clients::{Client, ClientLimiter, HandshakePermit},
     connection::{CloseReason, ConnectionContext, poll_when_woken},
-    dialer::{DialError, Dialer, Upstream},
+    dialer::{DialError, Dialer, Selection, Upstream},
     flows::{FlowSpec, failure},
     http::{self, HttpContext, Pool, Undetected},
     log_throttle::ThrottledLog,
@@ -78,31 +83,6 @@ struct Downstream {
     /// The name in the TLS handshake that the proxy has terminated, or else empty.
     server_name: String,
     report: Option<ReportRequest>,
-}
-
-/// The reason that a connection ended before it could be authorized.
-enum SetupFailure {
-    /// The client disconnected before the handshake completed, as TCP health checks do.
-    Disconnected,
-    Handshake(String),
-    Unmatched(String),
-    /// The gateway has no route to the servers of a peered cluster. This is normal while a peering
-    /// is being established, because a server may dial the gateway before the new route has
-    /// arrived.
-    UnroutedPeering(String),
-    /// The filter chain carries no traffic.
-    Closed(String),
-    /// The connection is a site's tunnel, and no call.
-    Tunnel,
-}
-
-impl From<io::Error> for SetupFailure {
-    fn from(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => Self::Disconnected,
-            _ => Self::Handshake(pki::describe_handshake_error(&error)),
-        }
-    }
 }
 
 impl Server {
@@ -293,11 +273,18 @@ impl Server {
             let on_stream =
                 self.stream_acceptor(table, Arc::clone(&stats), Some(Arc::clone(&site)));
             Box::pin(site.accept(socket, &hello.bytes, from, stats, on_stream)).await?;
-            return Err(SetupFailure::Tunnel);
+            return Err(SetupFailure::NoCall);
         }
         let key = ChainKey { server_name: hello.server_name, ..key };
         let is_in_reach = caller.is_none_or(|site| site.is_exported(key.server_name.as_deref()));
         let found = table.borrow().find(&key).filter(|_| is_in_reach).cloned();
+        if hello.is_probe {
+            if found.is_some_and(|chain| self.accepts_probe(&chain)) {
+                socket.write_all(PROBE_RESPONSE).await?;
+                socket.shutdown().await?;
+            }
+            return Err(SetupFailure::NoCall);
+        }
         *flow = match &found {
             Some(chain) => chain.flow.clone(),
             None => table.borrow().unmatched_flow.clone().filter(|_| key.server_name.is_some()),
@@ -337,6 +324,18 @@ impl Server {
         })
     }
 
+    /// Returns `true` if a dial of `chain` would succeed. A gateway responds to probes itself, so
+    /// that they count against no limit.
+    fn accepts_probe(&self, chain: &Chain) -> bool {
+        match &chain.config.forwarding {
+            _ if chain.closed.is_some() => false,
+            Forwarding::Tcp { cluster, .. } if chain.tls.is_none() => {
+                self.dialer.accepts_probe(cluster)
+            }
+            _ => true,
+        }
+    }
+
     fn report(
         &self,
         failure: SetupFailure,
@@ -348,7 +347,7 @@ impl Server {
         let from = from.map_or_else(|| "a local client".to_owned(), |from| from.to_string());
         let failures = &self.connections.failures;
         match &failure {
-            SetupFailure::Tunnel => {}
+            SetupFailure::NoCall => {}
             SetupFailure::Disconnected => {
                 tracing::debug!("{from} disconnected before completing the TLS handshake");
             }
@@ -433,14 +432,19 @@ impl Server {
             }
         };
         let dialer = &self.dialer;
+        let is_named = matches!(chain.config.matching, ChainMatch::ServerNames(_));
+        let passthrough_name =
+            downstream.chain.server_name().filter(|_| is_named && chain.config.tls.is_none());
         let report = downstream.report.filter(|_| peer_servers::may_report(dialer, cluster));
         let client = &mut downstream.stream;
         let dial = async {
+            let flow = flow.as_deref();
+            let selection = Selection { cluster, passthrough_name, flow, ..Selection::default() };
             match report {
                 Some(request) => {
-                    Box::pin(peer_servers::connect(dialer, cluster, client, request)).await
+                    Box::pin(peer_servers::connect(dialer, selection, client, request)).await
                 }
-                None => dialer.connect(cluster, flow.as_deref()).await,
+                None => dialer.connect(selection).await,
             }
         };
         let Ok(Upstream { stream: mut upstream, target, permit: _permit }) =
@@ -458,15 +462,14 @@ impl Server {
         let _open = stats.open.acquire(None);
         let handle = downstream.chain.clone();
         let mut call = TcpCall::connected(flow, &target.address, started_at);
-        let is_named = matches!(chain.config.matching, ChainMatch::ServerNames(_));
-        if is_named && chain.config.tls.is_none() {
+        if passthrough_name.is_some() {
             call.pass_tls_through();
         }
         let server_name = downstream.server_name.as_str();
         let revoked = async {
             if chain.config.authorization.is_some() {
                 wait_for_revocation(uri, server_name, handle).await;
-            } else if matches!(chain.config.matching, ChainMatch::ServerNames(_)) {
+            } else if is_named {
                 // A gateway that passes TLS through cannot identify the caller. It closes the
                 // connection only when the export is removed.
                 handle.wait_until_gone_for(self.connections.limits.drain_timeout, |_| true).await;
@@ -541,42 +544,5 @@ impl Server {
             () = poll_when_woken(gone) => stats.revoked.increment(),
             () = poll_when_woken(self.connections.drain_expired()) => {}
         }
-    }
-}
-
-fn unmatched_failure(key: &ChainKey, has_read_hello: bool) -> SetupFailure {
-    let reason = match &key.server_name {
-        Some(name) if name.starts_with("server.") && name.rsplit('.').nth(2) == Some("peering") => {
-            return SetupFailure::UnroutedPeering(format!(
-                "no route to the servers {name:?} yet; if this lasts, run consul peering doctor"
-            ));
-        }
-        Some(name) => format!(
-            "the server name {name:?} is not forwarded: check that the service is exported to the \
-             caller's cluster"
-        ),
-        None if has_read_hello => "the client sent no valid TLS server name (SNI)".to_owned(),
-        None => "the listener does not accept connections from this address".to_owned(),
-    };
-    SetupFailure::Unmatched(reason)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn missing_route_to_servers_is_not_reported_as_a_missing_export() {
-        let failure = |name: &str| {
-            unmatched_failure(&ChainKey { server_name: Some(name.into()), source: None }, true)
-        };
-        assert!(matches!(
-            failure("server.east.peering.x.consul"),
-            SetupFailure::UnroutedPeering(_)
-        ));
-        assert!(matches!(
-            failure("server.default.peering.west.external.x.consul"),
-            SetupFailure::Unmatched(_)
-        ));
     }
 }

@@ -1,7 +1,7 @@
-//! The flow control of an HTTP/2 connection that calls share, for a client or a server alike.
+//! The flow control and the liveness of an HTTP/2 connection that calls share, for either end.
 //!
 //! h2 runs on a [`LinkIo`], and each stream sends only what its [`LinkShare`] admits. The decisions
-//! are those of [`mesh::flow_control`].
+//! are those of [`mesh::flow_control`] and [`Liveness`].
 //!
 //! Pings bypass h2 in both directions, so its `PingPong` must not be used. It allows only one at a
 //! time, and stops reading while one waits for buffer space, which can deadlock two busy ends.
@@ -17,10 +17,14 @@ use std::{
 };
 
 use futures_util::task::AtomicWaker;
-use mesh::flow_control::{FullRates, LoadMeter, Ping, PingFilter, SendWindow};
+use mesh::{
+    endpoint_health::Liveness,
+    flow_control::{FullRates, LoadMeter, Ping, PingFilter, SendWindow},
+};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::Notify,
     time::Instant,
 };
 
@@ -36,12 +40,18 @@ pub(crate) struct SharedLink {
     state: Mutex<State>,
     connection: AtomicWaker,
     pinger: AtomicWaker,
+    sending: Notify,
+    /// `false` if the streams have no [`LinkShare`], so that pings are sent only on request.
+    has_flow_control: bool,
 }
 
 #[derive(Debug, Default)]
 struct State {
     window: SendWindow,
     meter: LoadMeter,
+    liveness: Liveness,
+    /// `true` if a stream has sent data since the last call of [`SharedLink::take_has_sent`].
+    has_sent: bool,
     /// The tasks of the streams that wait for the window, in the order of their turns.
     waiting: VecDeque<Arc<AtomicWaker>>,
     wants_ping: bool,
@@ -59,8 +69,23 @@ impl State {
 
 impl SharedLink {
     pub(crate) fn new() -> Arc<Self> {
-        let (state, connection, pinger) = Default::default();
-        Arc::new(Self { started_at: Instant::now(), state, connection, pinger })
+        Self::create(true)
+    }
+
+    pub(crate) fn without_flow_control() -> Arc<Self> {
+        Self::create(false)
+    }
+
+    fn create(has_flow_control: bool) -> Arc<Self> {
+        let (state, connection, pinger, sending) = Default::default();
+        Arc::new(Self {
+            started_at: Instant::now(),
+            state,
+            connection,
+            pinger,
+            sending,
+            has_flow_control,
+        })
     }
 
     fn now(&self) -> Duration {
@@ -69,12 +94,8 @@ impl SharedLink {
 
     /// Sends a ping, and waits for the next acknowledgement. Only one task may call this.
     pub(crate) async fn ping(&self) {
-        {
-            let mut state = self.state.lock();
-            state.wants_ping = true;
-            state.has_ack = false;
-        }
-        self.connection.wake();
+        self.state.lock().has_ack = false;
+        self.request_ping();
         poll_fn(|cx| {
             self.pinger.register(cx.waker());
             if self.state.lock().has_ack { Poll::Ready(()) } else { Poll::Pending }
@@ -103,9 +124,69 @@ impl SharedLink {
         let mut state = self.state.lock();
         let is_own = state.window.acknowledge(payload, self.now());
         state.has_ack |= is_own;
+        if is_own {
+            let round_trip = state.window.last_round_trip();
+            state.liveness.record_round_trip(round_trip);
+        }
         state.wake_next();
         self.pinger.wake();
         is_own
+    }
+}
+
+/// The connection's [`Liveness`].
+impl SharedLink {
+    pub(crate) fn reads(&self) -> u64 {
+        self.state.lock().liveness.reads()
+    }
+
+    pub(crate) fn record_round_trip(&self, sample: Duration) {
+        self.state.lock().liveness.record_round_trip(sample);
+    }
+
+    pub(crate) fn record_response(&self) {
+        self.state.lock().liveness.record_response();
+    }
+
+    pub(crate) fn expect_response(&self) {
+        self.state.lock().liveness.expect_response(self.now());
+    }
+
+    pub(crate) fn request_ping(&self) {
+        self.expect_response();
+        self.state.lock().wants_ping = true;
+        self.connection.wake();
+    }
+
+    /// Asks for a sign of life, unless bytes have arrived since [`Self::reads`] returned `reads`.
+    pub(crate) fn verify(&self, reads: u64, is_grpc: bool) {
+        let needs_ping = self.state.lock().liveness.verify(reads, is_grpc, self.now());
+        if needs_ping {
+            self.request_ping();
+        }
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.state.lock().liveness.is_suspect(self.now())
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.state.lock().liveness.is_silent(self.now())
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.state.lock().liveness.is_lost(self.now())
+    }
+
+    /// Returns `true` if a stream has sent data since the last call.
+    pub(crate) fn take_has_sent(&self) -> bool {
+        std::mem::take(&mut self.state.lock().has_sent)
+    }
+
+    pub(crate) async fn wait_until_sending(&self) {
+        while !self.take_has_sent() {
+            self.sending.notified().await;
+        }
     }
 }
 
@@ -138,6 +219,9 @@ impl LinkShare {
         let mut state = self.link.state.lock();
         let is_first = state.waiting.front().is_none_or(|it| Arc::ptr_eq(it, &self.task));
         let length = state.window.admit(backlog, is_first);
+        if length > 0 && !std::mem::replace(&mut state.has_sent, true) {
+            self.link.sending.notify_one();
+        }
         let must_wait = length == 0 && backlog > 0;
         if must_wait && !self.is_waiting {
             state.waiting.push_back(Arc::clone(&self.task));
@@ -223,6 +307,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for LinkIo<T> {
         }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut this.io).poll_read(cx, buffer))?;
+        this.link.state.lock().liveness.record_read();
         this.filter.scan(&mut buffer.filled_mut()[before..], |ping| {
             if !ping.is_ack {
                 if this.unsent_acks.len() == MAX_UNSENT_ACKS {
@@ -254,7 +339,9 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for LinkIo<T> {
         ready!(self.poll_output(cx))?;
         self.is_between_frames = false;
         let length = ready!(Pin::new(&mut self.io).poll_write_vectored(cx, slices))?;
-        self.link.state.lock().window.record_written(length);
+        if self.link.has_flow_control {
+            self.link.state.lock().window.record_written(length);
+        }
         Poll::Ready(Ok(length))
     }
 

@@ -68,6 +68,12 @@ impl Gauge {
     }
 }
 
+impl GaugeGuard {
+    pub(crate) fn counts_in(&self, gauge: &Gauge) -> bool {
+        Arc::ptr_eq(&self.0.0, &gauge.0)
+    }
+}
+
 impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Relaxed);
@@ -136,6 +142,7 @@ pub(crate) struct ClusterStats {
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) responses: Responses,
     pub(crate) failed_dials: Counter,
+    pub(crate) ejections: Counter,
     pub(crate) overflows: Counter,
     pub(crate) unavailable: Counter,
 }
@@ -219,6 +226,7 @@ pub struct CounterSnapshot {
     pub outbound_bytes_received: u64,
     /// Failed attempts to connect to an endpoint.
     pub failed_dials: u64,
+    pub ejections: u64,
     /// Outbound connections for which no endpoint was reachable.
     pub failed_upstream_connects: u64,
     /// Forwarded connections that are still open.
@@ -273,6 +281,7 @@ impl Counters {
             total.open += stats.open.get();
         }
         for ClusterEntry { stats, .. } in &registry.clusters {
+            total.ejections += stats.ejections.get();
             total.failed_dials += stats.failed_dials.get();
             total.overflows += stats.overflows.get();
         }

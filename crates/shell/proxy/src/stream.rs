@@ -11,7 +11,10 @@ use std::{
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::oneshot,
+};
 use tokio_rustls::TlsStream;
 
 use crate::{
@@ -36,6 +39,7 @@ pub(crate) struct Stream {
     pub(crate) requires_close_notify: bool,
     /// Set if the other end's certificate names its host.
     registration: Option<Box<Registration>>,
+    first_read: Option<oneshot::Sender<bool>>,
 }
 
 #[derive(Debug)]
@@ -53,6 +57,7 @@ impl Stream {
             received: 0,
             sent: 0,
             requires_close_notify: false,
+            first_read: None,
             registration: None,
         }
     }
@@ -70,6 +75,7 @@ impl Stream {
             received: 0,
             sent: 0,
             requires_close_notify: false,
+            first_read: None,
             registration,
         }
     }
@@ -139,13 +145,33 @@ macro_rules! either {
 }
 
 impl Stream {
+    /// Returns a channel that tells whether the first read has data, or is the end or an error.
+    pub(crate) fn watch_first_read(&mut self) -> oneshot::Receiver<bool> {
+        let (sender, receiver) = oneshot::channel();
+        self.first_read = Some(sender);
+        receiver
+    }
+
+    fn poll_transport(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let result = ready!(either!(self, stream => stream.poll_read(cx, buffer)));
+        if let Some(watcher) = self.first_read.take() {
+            let _ = watcher.send(buffer.filled().len() > before);
+        }
+        Poll::Ready(result)
+    }
+
     /// Adds to the bytes that [`Self::peeked`] returns. Returns `false` at the end of the stream.
     pub(crate) async fn peek_more(&mut self) -> io::Result<bool> {
         poll_fn(|cx| {
             self.check_open(cx)?;
             let mut bytes = Buffer::acquire();
             let mut read = ReadBuf::new(&mut bytes);
-            ready!(either!(self, stream => stream.poll_read(cx, &mut read)))?;
+            ready!(self.poll_transport(cx, &mut read))?;
             self.unread.extend_from_slice(read.filled());
             Poll::Ready(Ok(!read.filled().is_empty()))
         })
@@ -173,7 +199,7 @@ impl AsyncRead for Stream {
         self.check_open(cx)?;
         let before = buffer.filled().len();
         if self.unread.is_empty() {
-            ready!(either!(self, stream => stream.poll_read(cx, buffer)))?;
+            ready!(self.poll_transport(cx, buffer))?;
         } else {
             let length = self.unread.len().min(buffer.remaining());
             let rest = self.unread.split_off(length);

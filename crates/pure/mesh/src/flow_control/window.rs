@@ -200,6 +200,10 @@ impl SendWindow {
         self.round_trip.max(age.unwrap_or_default())
     }
 
+    pub const fn last_round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
     /// Returns `None` before the first acknowledgement.
     pub fn min_round_trip(&self) -> Option<Duration> {
         (self.min_round_trip != Duration::MAX).then_some(self.min_round_trip)

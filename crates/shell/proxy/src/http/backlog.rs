@@ -9,7 +9,10 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll, Waker},
 };
 
@@ -42,11 +45,24 @@ impl<B: Body<Data = Bytes, Error: Into<BodyError>> + Unpin> Source for B {}
 pub(super) struct Backlogs<B: Source = Incoming> {
     bodies: Mutex<Vec<Weak<Mutex<Backlog<B>>>>>,
     charged: Arc<ChargedOverhead>,
+    should_retire: AtomicBool,
+}
+
+impl<B: Source> Backlogs<B> {
+    /// Returns `true` if the connection should take no more calls, because its overhead has reached
+    /// half of the limit. h2 never releases that of the frames which cross a cancellation.
+    pub(super) fn should_retire(&self) -> bool {
+        self.should_retire.load(Relaxed)
+    }
 }
 
 impl<B: Source> Default for Backlogs<B> {
     fn default() -> Self {
-        Self { bodies: Mutex::default(), charged: Arc::default() }
+        Self {
+            bodies: Mutex::default(),
+            charged: Arc::default(),
+            should_retire: AtomicBool::new(false),
+        }
     }
 }
 
@@ -111,7 +127,11 @@ impl<B: Source> Sweeper<B> {
 
     pub(super) fn record_read(&mut self, bytes: &[u8]) {
         // Sweep first, because h2 has yet to receive `bytes`.
-        if *self.backlogs.charged.0.lock() > self.max_overhead {
+        let charged = *self.backlogs.charged.0.lock();
+        if charged > self.max_overhead / 2 {
+            self.backlogs.should_retire.store(true, Relaxed);
+        }
+        if charged > self.max_overhead {
             while let Some(stalled) = self.sweep() {
                 stalled.lock().fail();
             }

@@ -26,13 +26,16 @@ const UPLOAD_BYTES: u64 = 64 << 10;
 /// A request that awaits the head of its response. Dropping it then means that the caller gave up.
 #[derive(Debug)]
 pub(super) struct Call {
-    counted: Option<(Arc<FlowStats>, Instant)>,
+    pub(super) counted: Option<(Arc<FlowStats>, Instant)>,
     /// The request's number in its flow.
     number: u64,
     /// The endpoint of the current attempt.
     pub(super) target: Option<Target>,
     /// The failure of the current attempt, if more is known about it than its [`LocalReply`] says.
     pub(super) cause: Option<Box<LastError>>,
+    pub(super) is_dialing: bool,
+    /// `true` if the endpoint or the connection was silent when the attempt was dropped.
+    pub(super) is_unanswered: bool,
     pub(super) record: Record,
     pub(super) usage: Option<Arc<Usage>>,
 }
@@ -55,12 +58,10 @@ impl Call {
             number,
             target: None,
             cause: None,
+            is_dialing: false,
+            is_unanswered: false,
             record: Record::default(),
         }
-    }
-
-    pub(super) fn flow(&self) -> Option<&FlowStats> {
-        self.counted.as_ref().map(|(flow, _)| &**flow)
     }
 
     /// Notes the head of the next hop's response. Returns the call unless that is a failure.
@@ -106,6 +107,15 @@ impl Call {
         flow.record_unanswered(self.number, Some(Instant::now().duration_since(started_at)), error);
     }
 
+    /// Blames the path instead of the caller or the application, if the path is known to be silent.
+    fn cancellation_reason(&self) -> Reason {
+        match self.target.as_ref().filter(|_| self.is_dialing).and_then(Target::health) {
+            Some((health, address)) if !health.is_reachable(address) => Reason::ConnectTimeout,
+            _ if self.is_unanswered => Reason::Unanswered,
+            _ => Reason::Canceled,
+        }
+    }
+
     fn locate(&self, error: LastError) -> LastError {
         let endpoint = self.target.as_ref().map(|target| target.address.to_string().into());
         LastError { endpoint: endpoint.unwrap_or_default(), ..error }
@@ -125,7 +135,7 @@ impl Drop for Call {
             flow.record_unanswered(
                 self.number,
                 None,
-                Some(self.locate(failure(Reason::Canceled, detail))),
+                Some(self.locate(failure(self.cancellation_reason(), detail))),
             );
         }
     }

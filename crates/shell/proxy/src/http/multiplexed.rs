@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 use mesh::request::MAX_HEAD_BYTES;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use super::{
     backlog::{Backlogs, STREAM_WINDOW, Sweeper, WINDOW_MARGIN},
@@ -16,6 +19,7 @@ use super::{
 };
 use crate::{
     dialer::Upstream,
+    shared_link::{LinkIo, SharedLink},
     stats::{Gauge, GaugeGuard},
 };
 
@@ -35,6 +39,7 @@ const SETTINGS_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) struct Multiplexed {
     pub(super) sender: http2::SendRequest<RequestBody>,
     pub(super) backlogs: Arc<Backlogs>,
+    pub(super) link: Arc<SharedLink>,
     protocol: watch::Receiver<ServerProtocol>,
     streams: Gauge,
 }
@@ -52,13 +57,15 @@ impl Multiplexed {
         let window = MAX_STREAMS * STREAM_WINDOW;
         let backlogs = Arc::<Backlogs>::default();
         io.sweeper = Some(Sweeper::new(&backlogs, window));
+        let link = SharedLink::without_flow_control();
+        let started_at = Instant::now();
         let handshake = http2::Builder::new(executor.clone())
             .max_header_list_size(MAX_HEAD_BYTES as u32)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(window + WINDOW_MARGIN)
             .max_concurrent_reset_streams(MAX_CANCELLED_STREAMS)
             .max_local_error_reset_streams(MAX_STREAM_ERRORS)
-            .handshake(TokioIo::new(io));
+            .handshake(TokioIo::new(LinkIo::new(io, &link)));
         let (sender, connection) = handshake.await.map_err(|_| ServerProtocol::Unknown)?;
         executor.drive(connection, Some(upstream.permit));
         let known = protocol.wait_for(|it| *it != ServerProtocol::Unknown);
@@ -69,10 +76,16 @@ impl Multiplexed {
             .map_or(ServerProtocol::Unknown, |it| *it);
         match known {
             ServerProtocol::Http2 { .. } => {
-                Ok(Self { sender, backlogs, protocol, streams: Gauge::default() })
+                link.record_round_trip(Instant::now() - started_at);
+                Ok(Self { sender, backlogs, link, protocol, streams: Gauge::default() })
             }
             other => Err(other),
         }
+    }
+
+    /// Returns `true` if new calls should take another connection. Open ones go on.
+    pub(super) fn is_avoided(&self) -> bool {
+        self.backlogs.should_retire() || self.link.is_suspect()
     }
 
     pub(super) fn has_capacity(&self) -> bool {

@@ -18,7 +18,7 @@ use tokio::{
 use crate::{
     chain::{Chain, ChainHandle},
     connection::{CloseReason, ConnectionContext},
-    dialer::{DialError, Dialer, Upstream},
+    dialer::{DialError, Dialer, Selection, Upstream},
     flows::failure,
     socket::ResetOnDrop,
     stream::Stream,
@@ -70,7 +70,7 @@ impl Undetected<'_> {
         let upstream = match detected {
             Detected::Http => return false,
             Detected::Other(Some(upstream)) => Ok(*upstream),
-            Detected::Other(None) => Box::pin(dialer.connect(&cluster, None)).await.map_err(Some),
+            Detected::Other(None) => connect(dialer, &cluster).await.map_err(Some),
             Detected::Unreachable(error) => Err(error),
         };
 
@@ -175,13 +175,17 @@ async fn wait_for_other_cluster(mut handle: ChainHandle, uri: &str, cluster: &St
     }
 }
 
+async fn connect(dialer: &Dialer, cluster: &str) -> Result<Upstream, DialError> {
+    Box::pin(dialer.connect(Selection { cluster, ..Selection::default() })).await
+}
+
 async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected {
     let mut upstream = None;
 
     // Wait for the client's first bytes, or for the greeting of a server that speaks first.
     let greeting = async {
         sleep(FIRST_BYTE_TIMEOUT).await;
-        if let Ok(dialed) = Box::pin(dialer.connect(cluster, None)).await {
+        if let Ok(dialed) = connect(dialer, cluster).await {
             let server = &mut upstream.insert(Box::new(dialed)).stream;
             if has_more(server.peek_more().await).is_some() {
                 return Some(Opening::of_server(server.peeked()));
@@ -204,7 +208,7 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
             // The client may be waiting for a reply, so pass its bytes to the server.
             let mut error = None;
             if upstream.is_none() {
-                let dialed = Box::pin(dialer.connect(cluster, None)).await;
+                let dialed = connect(dialer, cluster).await;
                 upstream = dialed.map_err(|cause| error = Some(cause)).ok().map(Box::new);
             }
             let opening = match &mut upstream {

@@ -12,17 +12,15 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::Either;
 use http::{Request, Response};
 use hyper::{
     body::Incoming,
     client::conn::{TrySendError, http1, http2},
 };
 use hyper_util::rt::TokioIo;
-use mesh::{
-    plan::{Protocol, UpstreamTls},
-    request::MAX_HEAD_BYTES,
-};
-use model::{config_entry::UpstreamLimits, mesh::traffic::Reason};
+use mesh::{plan::Protocol, request::MAX_HEAD_BYTES};
+use model::mesh::traffic::Reason;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OnceCell, watch},
@@ -38,8 +36,10 @@ use super::{
     settings::ServerProtocol,
 };
 use crate::{
+    cluster,
     connection::ConnectionContext,
-    dialer::{ClusterPermit, DialError, Dialer, Target, Upstream},
+    dialer::{ClusterPermit, DialError, Dialer, Permits, Selection, Target, Upstream},
+    shared_link::SharedLink,
     stats::GaugeGuard,
 };
 
@@ -52,6 +52,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_IDLE_FOR_UNSAFE: Duration = Duration::from_secs(1);
 /// Time for which an endpoint gets only its declared HTTP version after it rejected the other.
 const VERSION_FALLBACK_TIME: Duration = Duration::from_secs(60);
+/// Minimum interval at which late responses close idle connections, since long polls are late too.
+const PURGE_INTERVAL: Duration = Duration::from_secs(3);
+/// Minimum wait after which a cancelled request counts as such a response.
+const MIN_PURGE_WAIT: Duration = Duration::from_millis(200);
+/// Number of the newest idle connections to a gateway that are used in turn. They can take
+/// different paths, and an unused one would hide its fault until the next burst of requests.
+const ROTATED_CONNECTIONS: usize = 8;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// Default for the requests that wait for a connection under `MaxConnections`, as in Envoy.
 const MAX_PENDING: u64 = 1_024;
@@ -74,6 +81,7 @@ struct Connections {
     http2: Vec<(Arc<SharedHttp2>, Instant)>,
     /// Deadline until which only the declared HTTP version is used.
     declared_until: Option<Instant>,
+    purged_at: Option<Instant>,
 }
 
 impl Connections {
@@ -118,7 +126,22 @@ pub(super) struct Lease {
     sender: Sender,
     pub(super) is_reused: bool,
     /// Counts the request towards `MaxConcurrentRequests`.
-    _request: Option<GaugeGuard>,
+    _request: Option<ClusterPermit>,
+    load: Option<Box<Load>>,
+}
+
+pub(super) type SendResult = Result<Response<Incoming>, TrySendError<Request<RequestBody>>>;
+
+/// Ends a request in its endpoint's health when dropped.
+#[derive(Debug)]
+struct Load(Target);
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        if let Some((mut health, address)) = self.0.health() {
+            health.end_request(address);
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -135,6 +158,15 @@ enum Sender {
         shared: Arc<SharedHttp2>,
         _stream: GaugeGuard,
     },
+}
+
+impl Sender {
+    /// Returns `None` unless the connection is open, and has capacity.
+    fn http2(shared: Arc<SharedHttp2>) -> Option<Self> {
+        let connection = shared.get()?.as_ref().ok()?.as_ref()?;
+        let _stream = connection.reserve_stream()?;
+        Some(Self::Http2 { sender: connection.sender.clone(), _stream, shared })
+    }
 }
 
 impl Pool {
@@ -168,37 +200,74 @@ impl Pool {
         });
     }
 
-    /// Returns a pooled or new connection, waiting for one if the cluster is at `MaxConnections`.
+    /// Returns an open connection, if the request needs neither a dial nor a wait.
+    pub(super) fn reuse(
+        self: &Arc<Self>,
+        target: &Target,
+        required: Requirements,
+    ) -> Option<Lease> {
+        let request = match target.limit(|limits| limits.max_concurrent_requests) {
+            Some(max) => Some(Arc::new(target.stats().requests.acquire(Some(max))?)),
+            None => None,
+        };
+        let sender = if self.uses_http2(target, required) {
+            Sender::http2(self.multiplexed(target, true))?
+        } else {
+            self.take_idle(target, required.http1)?
+        };
+        Some(self.new_lease(target.clone(), sender, true, request))
+    }
+
+    fn new_lease(
+        self: &Arc<Self>,
+        target: Target,
+        sender: Sender,
+        is_reused: bool,
+        _request: Option<ClusterPermit>,
+    ) -> Lease {
+        Lease { pool: Arc::clone(self), target, sender, is_reused, _request, load: None }
+    }
+
+    /// Returns a connection to `target` or, if that is late or unreachable, to another endpoint,
+    /// which then replaces it. Waits for a connection if the cluster is at `MaxConnections`.
     pub(super) async fn lease(
         self: &Arc<Self>,
         dialer: &Dialer,
-        target: &Target,
+        selection: &Selection<'_>,
+        target: &mut Target,
         required: Requirements,
     ) -> Result<Lease, DialError> {
-        let stats = target.stats();
-        let overflow = || {
-            stats.overflows.increment();
-            DialError::Overflow
+        let permits = &Permits::default();
+        let admit = |target: &Target| {
+            let max = target.limit(|limits| limits.max_concurrent_requests);
+            let requests = &target.stats().requests;
+            max.map(|_| permits.acquire(requests, max).ok_or(DialError::Overflow)).transpose()
         };
-        let request = limit(target, |limits| limits.max_concurrent_requests)
-            .map(|max| stats.requests.acquire(Some(max)).ok_or_else(overflow))
-            .transpose()?;
+        let dial = |target: Target, has_rival: bool| async move {
+            // A pooled connection would win the race although its endpoint may be frozen.
+            let may_reuse =
+                !has_rival || target.health().is_none_or(|(health, to)| health.is_reachable(to));
+            let request = admit(&target)?;
+            let (sender, is_reused) =
+                self.sender(dialer, &target, required, may_reuse, permits).await?;
+            Ok(self.new_lease(target, sender, is_reused, request))
+        };
         let mut pending = None;
         loop {
-            match self.sender(dialer, target, required).await {
-                Err(DialError::Overflow) => {}
-                result => {
-                    let (sender, is_reused) = result?;
-                    let pool = Arc::clone(self);
-                    let target = target.clone();
-                    return Ok(Lease { pool, target, sender, is_reused, _request: request });
-                }
+            let (last, result) = dialer.race(selection, target.clone(), dial).await;
+            *target = last;
+            if !matches!(result, Err(DialError::Overflow)) {
+                return result;
             }
 
-            // The cluster is at `MaxConnections`. Wait, unless too many requests already do.
+            // Wait for a connection, unless too many requests are in progress or waiting.
+            let stats = target.stats();
+            let max = target.limit(|limits| limits.max_pending_requests).or(Some(MAX_PENDING));
+            pending =
+                admit(target).ok().and_then(|_| pending.or_else(|| stats.pending.acquire(max)));
             if pending.is_none() {
-                let max = limit(target, |limits| limits.max_pending_requests).or(Some(MAX_PENDING));
-                pending = Some(stats.pending.acquire(max).ok_or_else(overflow)?);
+                stats.overflows.increment();
+                return result;
             }
             // Idle connections that this request cannot use must not occupy the cluster's limit.
             let now = Instant::now();
@@ -215,25 +284,28 @@ impl Pool {
         dialer: &Dialer,
         target: &Target,
         required: Requirements,
+        may_reuse: bool,
+        permits: &Permits,
     ) -> Result<(Sender, bool), DialError> {
         while self.uses_http2(target, required) {
-            let shared = self.multiplexed(target);
+            let shared = self.multiplexed(target, may_reuse);
             let is_reused = shared.initialized();
-            let opened = shared.get_or_init(|| Box::pin(self.open_http2(dialer, target))).await;
-            let Some(connection) = opened.as_ref().map_err(DialError::clone)? else { break };
+            let open = || Box::pin(self.open_http2(dialer, target, permits));
+            if shared.get_or_init(open).await.as_ref().map_err(DialError::clone)?.is_none() {
+                break;
+            }
             // Try another connection if this one is full: more requests may have waited for it than
             // the server's limit allows.
-            if let Some(_stream) = connection.reserve_stream() {
-                let sender = connection.sender.clone();
-                return Ok((Sender::Http2 { sender, shared, _stream }, is_reused));
+            if let Some(sender) = Sender::http2(shared) {
+                return Ok((sender, is_reused));
             }
+            permits.give_up(&target.stats().open);
         }
-        if let Http1Connection::Pooled { is_repeatable } = required.http1
-            && let Some(sender) = self.take_idle(target, is_repeatable)
-        {
-            return Ok((Sender::Http1(sender, None), true));
+        if may_reuse && let Some(sender) = self.take_idle(target, required.http1) {
+            return Ok((sender, true));
         }
-        Ok((Box::pin(self.open_http1(dialer, target, required.http1)).await?, false))
+        let upstream = dialer.connect_to(target, permits).await?;
+        Ok((Box::pin(self.open_http1(upstream, required.http1)).await?, false))
     }
 
     fn uses_http2(&self, target: &Target, required: Requirements) -> bool {
@@ -262,56 +334,75 @@ impl Pool {
         }
     }
 
-    fn take_idle(
-        &self,
-        target: &Target,
-        is_repeatable: bool,
-    ) -> Option<http1::SendRequest<RequestBody>> {
+    fn take_idle(&self, target: &Target, required: Http1Connection) -> Option<Sender> {
+        let Http1Connection::Pooled { is_repeatable } = required else { return None };
         let mut endpoints = self.endpoints.lock();
         let idle = &mut endpoints.as_mut()?.get_mut(target)?.http1;
-        let newest = idle.iter().rposition(|(sender, _)| sender.is_ready())?;
-        let (sender, since) = idle.remove(newest)?;
-        (is_repeatable || is_proxy(target) || Instant::now() < since + MAX_IDLE_FOR_UNSAFE)
-            .then_some(sender)
+        let ready = (0..idle.len()).rev().filter(|index| idle[*index].0.is_ready());
+        let index =
+            ready.take(if target.is_imported() { ROTATED_CONNECTIONS } else { 1 }).last()?;
+        let (sender, since) = idle.remove(index)?;
+        (is_repeatable || target.is_proxy() || Instant::now() < since + MAX_IDLE_FOR_UNSAFE)
+            .then_some(Sender::Http1(sender, None))
     }
 
     /// Returns an HTTP/2 connection with capacity for one more request. It may not be open yet.
-    fn multiplexed(&self, target: &Target) -> Arc<SharedHttp2> {
+    fn multiplexed(&self, target: &Target, may_reuse: bool) -> Arc<SharedHttp2> {
+        // The dials of a gateway can take different paths, so a request does not join a late one.
+        let max_dial_age = || {
+            let (health, address) = target.health().filter(|_| target.is_imported())?;
+            Some(health.dial_delay(address))
+        };
+        let max = target.limit(|limits| limits.max_connections);
+        let is_at_limit = max.is_some_and(|max| target.stats().open.get() >= max);
+        let now = Instant::now();
         let mut endpoints = self.endpoints.lock();
         let Some(endpoints) = &mut *endpoints else { return Arc::default() };
         let all = &mut endpoints.entry(target.clone()).or_default().http2;
-        all.retain(|(shared, _)| {
-            shared
-                .get()
-                .is_none_or(|result| matches!(result, Ok(Some(it)) if !it.sender.is_closed()))
+        let mut found = None;
+        let mut last_resort = None;
+        all.retain_mut(|(shared, since)| {
+            let requests = Arc::strong_count(shared) - 1;
+            let (has_capacity, is_avoided) = match shared.get() {
+                Some(Ok(Some(it))) if !it.sender.is_closed() => {
+                    let is_avoided = it.is_avoided();
+                    (it.has_capacity() && !(is_avoided && it.link.is_lost()), is_avoided)
+                }
+                None if requests > 0 => (
+                    requests < MAX_STREAMS as usize,
+                    max_dial_age().is_some_and(|age| now >= *since + age),
+                ),
+                _ => return false,
+            };
+            if is_avoided && requests == 0 {
+                return false;
+            }
+            let slot = if is_avoided { &mut last_resort } else { &mut found };
+            if has_capacity && slot.is_none() && (may_reuse || !shared.initialized()) {
+                *slot = Some(Arc::clone(shared));
+                *since = if shared.initialized() { now } else { *since };
+            }
+            true
         });
-        let has_capacity = |shared: &Arc<SharedHttp2>| match shared.get() {
-            Some(Ok(Some(connection))) => connection.has_capacity(),
-            _ => Arc::strong_count(shared) <= MAX_STREAMS as usize,
-        };
-        if let Some((shared, since)) = all.iter_mut().find(|(shared, _)| has_capacity(shared)) {
-            *since = Instant::now();
-            return Arc::clone(shared);
-        }
-        let shared = Arc::default();
-        all.push((Arc::clone(&shared), Instant::now()));
-        shared
+        found.or_else(|| last_resort.filter(|_| is_at_limit)).unwrap_or_else(|| {
+            let shared = Arc::default();
+            all.push((Arc::clone(&shared), now));
+            shared
+        })
     }
 
     async fn open_http1(
         &self,
-        dialer: &Dialer,
-        target: &Target,
+        Upstream { stream, target, permit }: Upstream,
         required: Http1Connection,
     ) -> Result<Sender, DialError> {
-        let Upstream { stream, permit, .. } = connect(dialer, target).await?;
         let (io, protocol) = ServerIo::new(stream);
         let handshake = http1::Builder::new()
             .max_buf_size(MAX_HEAD_BYTES)
             .allow_obsolete_multiline_headers_in_responses(true)
             .handshake(TokioIo::new(io));
         let (sender, connection) =
-            handshake.await.map_err(|error| DialError::failed(target, Reason::Reset, error))?;
+            handshake.await.map_err(|error| DialError::failed(&target, Reason::Reset, error))?;
         let (sender, permit) = if required == Http1Connection::Dedicated {
             (Sender::Dedicated { sender, _permit: permit }, None)
         } else {
@@ -325,8 +416,9 @@ impl Pool {
         &self,
         dialer: &Dialer,
         target: &Target,
+        permits: &Permits,
     ) -> Result<Option<Multiplexed>, DialError> {
-        let upstream = connect(dialer, target).await?;
+        let upstream = dialer.connect_to(target, permits).await?;
         let detected = match Multiplexed::open(upstream, Executor::new(&self.connections)).await {
             Ok(connection) => return Ok(Some(connection)),
             Err(detected) => detected,
@@ -337,7 +429,7 @@ impl Pool {
         if has_answered {
             self.record_rejection(target, true);
         }
-        if !declares_http2(target) && (has_answered || !is_proxy(target)) {
+        if !declares_http2(target) && (has_answered || !target.is_proxy()) {
             return Ok(None);
         }
         let reason = if has_answered {
@@ -355,39 +447,29 @@ fn declares_http2(target: &Target) -> bool {
     matches!(target.config().protocol, Protocol::Http2 | Protocol::Grpc)
 }
 
-fn is_proxy(target: &Target) -> bool {
-    matches!(target.config().tls, Some(UpstreamTls::Mutual { .. }))
-}
-
-/// Returns one of the cluster's limits. Zero means no limit.
-fn limit(target: &Target, field: fn(&UpstreamLimits) -> Option<i64>) -> Option<u64> {
-    let max = field(target.config().limits.as_ref()?)?;
-    u64::try_from(max).ok().filter(|max| *max > 0)
-}
-
-/// Connects, without letting the dialer log and count an overflow for which the request waits.
-async fn connect(dialer: &Dialer, target: &Target) -> Result<Upstream, DialError> {
-    match limit(target, |limits| limits.max_connections) {
-        Some(max) if target.stats().open.get() >= max => Err(DialError::Overflow),
-        _ => dialer.connect_to(target).await,
-    }
-}
-
 impl Lease {
     pub(super) const fn is_http2(&self) -> bool {
         matches!(self.sender, Sender::Http2 { .. })
     }
 
-    pub(super) fn backlogs(&self) -> Option<&Backlogs> {
+    fn multiplexed(&self) -> Option<&Multiplexed> {
         let Sender::Http2 { shared, .. } = &self.sender else { return None };
-        Some(&*shared.get()?.as_ref().ok()?.as_ref()?.backlogs)
+        shared.get()?.as_ref().ok()?.as_ref()
+    }
+
+    pub(super) fn backlogs(&self) -> Option<&Backlogs> {
+        Some(&self.multiplexed()?.backlogs)
+    }
+
+    pub(super) fn link(&self) -> Option<&SharedLink> {
+        Some(&self.multiplexed()?.link)
     }
 
     /// Returns `true` for a new HTTP/1 connection to an application that is declared as HTTP/2.
     pub(super) fn may_reject_version(&self) -> bool {
         matches!(self.sender, Sender::Http1(_, Some(_)))
             && declares_http2(&self.target)
-            && !is_proxy(&self.target)
+            && !self.target.is_proxy()
     }
 
     /// Returns `true` if the server answered HTTP/1 with HTTP/2, and so has processed nothing.
@@ -396,15 +478,42 @@ impl Lease {
         matches!(*protocol.borrow(), ServerProtocol::Http2 { .. })
     }
 
-    pub(super) async fn send(
+    pub(super) fn send(
         &mut self,
         request: Request<RequestBody>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
+    ) -> impl Future<Output = SendResult> + use<> {
         match &mut self.sender {
             Sender::Http1(sender, _) | Sender::Dedicated { sender, .. } => {
-                sender.try_send_request(request).await
+                Either::Left(sender.try_send_request(request))
             }
-            Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
+            Sender::Http2 { sender, .. } => Either::Right(sender.try_send_request(request)),
+        }
+    }
+
+    /// Keeps counting the request as its endpoint's load for as long as the lease lasts.
+    pub(super) fn end_request_on_drop(&mut self) {
+        self.load = Some(Box::new(Load(self.target.clone())));
+    }
+
+    /// Notes that the response has failed after its head.
+    pub(super) fn record_late_error(&self) {
+        if let Some((mut health, address)) = self.target.health() {
+            health.record_late_error(address, cluster::now());
+        }
+    }
+
+    /// Closes the HTTP/1 connections that have been idle since before this request, which has had
+    /// no response for `waited`. They cannot be pinged, and a firewall may have forgotten them all.
+    pub(super) fn close_unverified(&self, waited: Duration) {
+        let now = Instant::now();
+        if self.is_reused
+            && waited >= MIN_PURGE_WAIT
+            && let Some(endpoints) = &mut *self.pool.endpoints.lock()
+            && let Some(connections) = endpoints.get_mut(&self.target)
+            && connections.purged_at.is_none_or(|at| now >= at + PURGE_INTERVAL)
+        {
+            connections.purged_at = Some(now);
+            connections.http1.retain(|(_, since)| *since + waited > now);
         }
     }
 

@@ -8,6 +8,8 @@
 //!   idempotent.
 //! * The route's retry policy covers the outcome. The retry prefers an endpoint not yet tried.
 
+mod sent;
+
 use std::{
     borrow::Cow, error::Error, future::poll_fn, net::IpAddr, pin::pin, sync::Arc, task::Poll,
 };
@@ -19,6 +21,7 @@ use http::{
     uri::{Authority, Scheme},
 };
 use hyper::body::Incoming;
+use mesh::endpoint_health::RequestOutcome;
 use mesh::request::{
     CompiledRoute, FORWARDED_PROTO, Outcome, Rejection, escape_masks, has_unknown_coding,
 };
@@ -26,16 +29,17 @@ use model::mesh::traffic::Reason;
 use throttle::Backoff;
 use tokio::time::sleep;
 
+use self::sent::SentRequest;
 use super::{
     call::Call,
     deadline::Deadline,
-    pool::{Http1Connection, Lease, Pool, Requirements},
+    pool::{Http1Connection, Lease, Pool, Requirements, SendResult},
     reply::LocalReply,
     request_body::{BodySource, RequestBody},
 };
 use crate::{
     connection::ConnectionContext,
-    dialer::{DialError, Dialer, Target},
+    dialer::{DialError, Dialer, Selection, Target},
     flows::{failure, reason_of},
 };
 
@@ -158,8 +162,7 @@ impl Delivery<'_> {
             if lease.may_reject_version() {
                 self.body.expect_resend();
             }
-            let request = self.request(&lease.target, lease.is_http2());
-            let result = lease.send(request).await;
+            let result = self.send(&mut lease, attempts.current).await;
             let target = &lease.target;
             let (is_unsent, error) = match result {
                 Ok(response) if has_unknown_coding(response.headers()) => {
@@ -199,42 +202,51 @@ impl Delivery<'_> {
         }
     }
 
-    /// Chooses an endpoint that is not `unreachable`. As in Envoy, a retry does not fail over to
-    /// another cluster, and a request with a hash is retried on the endpoint that the hash selects.
-    fn select(&self, unreachable: &[Target], retried: &[Target]) -> Result<Target, DialError> {
-        if let Some(hash) = self.hash {
-            return self.dialer.select_by_hash(self.cluster, hash, unreachable);
-        }
-        let target = self.dialer.select(self.cluster, unreachable)?;
-        if !retried.contains(&target) {
-            return Ok(target);
-        }
-        Ok(target.cluster.pick(None, &[unreachable, retried].concat(), false).unwrap_or(target))
-    }
-
-    /// Obtains a connection, trying other endpoints if the first is unreachable.
+    /// Obtains a connection, trying other endpoints if the first is late or unreachable.
     async fn lease(
         &self,
         required: Requirements,
-        attempts: &mut Attempts<'_>,
+        Attempts { current: call, retried }: &mut Attempts<'_>,
     ) -> Result<Lease, DialError> {
-        let mut tried = Vec::new();
-        let mut target = self.select(&tried, &attempts.retried)?;
-        loop {
-            attempts.current.target = Some(target.clone());
-            let error = match self.pool.lease(self.dialer, &target, required).await {
-                Err(error @ DialError::Failed(_)) => error,
-                result => return result,
-            };
-            tried.push(target.clone());
-            match self.select(&tried, &attempts.retried) {
-                Ok(next) if tried.len() < self.connections.limits.max_dial_attempts => {
-                    self.dialer.note_outage(&target, &error, attempts.current.flow());
-                    target = next;
-                }
-                _ => return Err(error),
+        let flow = call.counted.as_ref().map(|(flow, _)| &**flow);
+        let Self { cluster, hash, .. } = *self;
+        let selection = Selection { cluster, hash, retried, passthrough_name: None, flow };
+        let target = call.target.insert(self.dialer.select(&selection)?);
+        if let Some(lease) = self.pool.reuse(target, required) {
+            return Ok(lease);
+        }
+        call.is_dialing = true;
+        let result = Box::pin(self.pool.lease(self.dialer, &selection, target, required)).await;
+        call.is_dialing = false;
+        result
+    }
+
+    /// Sends the request once, and records the result in the endpoint's health.
+    async fn send(&self, lease: &mut Lease, call: &mut Call) -> SendResult {
+        let response = pin!(lease.send(self.request(&lease.target, lease.is_http2())));
+        let is_reused = lease.is_reused;
+        let Some(mut sent) = SentRequest::begin(
+            &self.dialer.monitor,
+            lease,
+            &self.head.headers,
+            &mut call.is_unanswered,
+        ) else {
+            return response.await;
+        };
+        let result = sent.wait(response).await;
+        match &result {
+            Ok(response) => sent.respond(RequestOutcome::of(response.status(), response.headers())),
+            Err(failure) => {
+                // A working endpoint also closes idle connections, and refuses surplus streams.
+                let error = failure.error();
+                let is_excused = self.body.has_failed()
+                    || failure.message().is_some()
+                    || is_refused(error)
+                    || is_reused && is_disconnect(error);
+                sent.finish((!is_excused).then_some(RequestOutcome::Unavailable));
             }
         }
+        result
     }
 
     fn requirements(&self, is_resend: bool) -> Requirements {

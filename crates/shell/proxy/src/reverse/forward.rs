@@ -20,6 +20,8 @@ use crate::{socket::connect_through, tunnel_stream::TunnelStream};
 
 /// Delay before a declined tunnel, or a failed one that no call waits for, is dialed again.
 const REDIAL_DELAY: Duration = Duration::from_secs(10);
+/// Maximum time for which a call waits for the replacement of a suspect tunnel.
+const REPLACEMENT_WAIT: Duration = Duration::from_millis(500);
 
 impl Entry {
     fn forwards_to(&self, address: &Str) -> bool {
@@ -29,7 +31,7 @@ impl Entry {
 
 impl State {
     /// Returns `true` if the caller must dial `address`, because its call has no stream, or the
-    /// tunnels are all stale, busy or late.
+    /// tunnels are all stale, busy or suspect.
     fn begin_dial(&mut self, address: &Str, has_stream: bool) -> bool {
         let now = Instant::now();
         self.dials.retain(|_, dial| match dial {
@@ -44,7 +46,8 @@ impl State {
         let mut open =
             self.tunnels.values().filter(|it| it.forwards_to(address) && it.phase == Phase::Open);
         let is_needed = open.clone().count() < MAX_TUNNELS
-            && (!has_stream || open.all(|it| it.streams.get() >= HALF_FULL || it.is_late(now)));
+            && (!has_stream
+                || open.all(|it| it.streams.get() >= HALF_FULL || it.link.is_suspect()));
         let begins = self.is_accepting && self.is_forward_offered && may_dial && is_needed;
         if begins {
             self.dials.insert(address.clone(), Dial::Pending);
@@ -76,7 +79,18 @@ impl Peering {
                 Some(Dial::Failed { error, .. }) => Some(Err(copy_error(error))),
                 Some(Dial::Declined { .. }) | None => Some(Ok(())),
             };
-            self.wait_for(outcome).await?;
+            let early = timeout(REPLACEMENT_WAIT, self.wait_for(outcome)).await;
+            // A suspect tunnel may only be slow, and is better than none.
+            if !matches!(early, Ok(Ok(()))) {
+                let opened = self.state.lock().open_stream(|it| it.forwards_to(&address));
+                if let Some((halves, link, slot)) = opened {
+                    return Ok(Some(self.start_stream(halves, &link, slot)));
+                }
+            }
+            match early {
+                Ok(result) => result?,
+                Err(_) => self.wait_for(outcome).await?,
+            }
         }
         Ok(None)
     }
@@ -89,12 +103,14 @@ impl Peering {
         limit: Duration,
     ) -> (Option<Opened>, bool) {
         let mut state = self.state.lock();
-        let opened = state.open_stream(|it| it.forwards_to(address));
+        let opened = state.open_stream(|it| it.forwards_to(address) && !it.link.is_suspect());
         if state.begin_dial(address, opened.is_some()) {
             let dialing = Arc::clone(self).run_dial(to.clone(), address.clone(), limit);
             self.connections.tasks.spawn(dialing);
         }
-        (opened, matches!(state.dials.get(address), Some(Dial::Pending)))
+        let is_dialing = matches!(state.dials.get(address), Some(Dial::Pending));
+        let last_resort = |it: &Entry| !is_dialing && it.forwards_to(address);
+        (opened.or_else(|| state.open_stream(last_resort)), is_dialing)
     }
 
     async fn run_dial(self: Arc<Self>, to: HostPort, address: Str, limit: Duration) {

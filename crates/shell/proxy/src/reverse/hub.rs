@@ -5,16 +5,19 @@
 use std::{
     future::{pending, poll_fn},
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     task::Poll,
-    time::Duration,
 };
 
 use futures_util::FutureExt;
 use h2::{SendStream, client::SendRequest};
 use http::{Method, Request, Uri};
-use model::{Str, tunnel::TunnelFailure};
+use model::{
+    Str,
+    mesh::traffic::{FailedDial, Reason},
+    tunnel::TunnelFailure,
+};
 use parking_lot::Mutex;
 use tokio::{io::AsyncWriteExt, time::Instant};
 
@@ -26,15 +29,13 @@ use super::{
 };
 use crate::{
     connection::poll_when_woken,
+    flows::Ejections,
     read_ahead::ReadAhead,
     shared_link::{LinkIo, SharedLink},
     socket::Socket,
     stats::{GaugeGuard, ListenerStats},
     tunnel_stream::{Chunk, Receiving, TunnelStream},
 };
-
-/// Time beyond a round trip after which a tunnel that does not respond to a new stream is avoided.
-const RESPONSE_DELAY: Duration = Duration::from_secs(1);
 
 impl Peering {
     /// Completes the handshake of a site whose ClientHello was `hello`, and starts its tunnel.
@@ -134,37 +135,41 @@ impl Peering {
     }
 }
 
+impl Ejections for Peering {
+    /// Lists the site's gateways whose tunnels are all lost, while another one takes their calls.
+    fn ejected(&self) -> Option<Vec<FailedDial>> {
+        let state = self.state.lock();
+        let (lost, alive): (Vec<_>, Vec<_>) = state.usable().partition(|it| it.link.is_lost());
+        let host = |tunnel: &Entry| tunnel.address.parse::<SocketAddr>().ok().map(|it| it.ip());
+        let avoided = lost
+            .iter()
+            .filter_map(|it| host(it))
+            .filter(|ip| !alive.is_empty() && alive.iter().all(|it| host(it) != Some(*ip)));
+        let reason = Reason::ConnectTimeout;
+        let describe =
+            |ip: IpAddr| FailedDial { endpoint: ip.to_string().into(), reason, count: 1 };
+        (!lost.is_empty()).then(|| avoided.map(describe).collect())
+    }
+}
+
 /// The halves of a new stream, its link, and its place in the tunnel.
 pub(super) type Opened = ((SendStream<Chunk>, Receiving), Arc<SharedLink>, GaugeGuard);
 
 impl State {
     /// Opens a stream in the least loaded tunnel, because a lost packet delays all of a tunnel's.
     pub(super) fn open_stream(&mut self, is_eligible: impl Fn(&Entry) -> bool) -> Option<Opened> {
-        let now = Instant::now();
         let mut tunnels: Vec<_> =
             self.tunnels.values_mut().filter(|it| it.is_usable() && is_eligible(it)).collect();
-        tunnels.sort_by_cached_key(|it| (it.is_late(now), it.streams.get()));
-        tunnels.into_iter().find_map(|tunnel| tunnel.open_stream(now))
+        tunnels.sort_by_cached_key(|it| (it.link.is_suspect(), it.streams.get()));
+        tunnels.into_iter().find_map(Entry::open_stream)
     }
 }
 
 impl Entry {
-    /// Returns the time since which a new stream has waited without any data from the other end.
-    fn waiting_since(&self) -> Option<Instant> {
-        let (received, since) = self.waiting_since?;
-        (received == self.traffic.received.get()).then_some(since)
-    }
-
-    pub(super) fn is_late(&self, now: Instant) -> bool {
-        self.waiting_since().is_some_and(|since| now > since + self.round_trip + RESPONSE_DELAY)
-    }
-
-    fn open_stream(&mut self, now: Instant) -> Option<Opened> {
+    fn open_stream(&mut self) -> Option<Opened> {
         let slot = self.streams.acquire(Some(MAX_STREAMS.into()))?;
         self.idle_pings = 0;
-        if self.waiting_since().is_none() {
-            self.waiting_since = Some((self.traffic.received.get(), now));
-        }
+        self.link.expect_response();
         let mut request = Request::new(());
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = Uri::from_static("tunnel:443");

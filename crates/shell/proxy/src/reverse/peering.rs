@@ -26,7 +26,7 @@ use crate::{
     connection::ConnectionContext,
     removals::Remote,
     shared_link::SharedLink,
-    stats::{Gauge, ListenerStats, Traffic},
+    stats::{Gauge, ListenerStats},
     tunnel_stream::{Chunk, UnreadBudget},
 };
 
@@ -65,7 +65,8 @@ pub(super) enum Phase {
     /// The tunnel has yet to complete a round trip.
     Starting,
     Open,
-    /// One end has a new certificate. The tunnel takes calls until it has been replaced.
+    /// One end has a new certificate, or the hub was silent. The tunnel takes calls until it has
+    /// been replaced.
     Stale,
     /// The client opens no more streams.
     Draining,
@@ -89,12 +90,9 @@ pub(super) struct Entry {
     /// At the calling end, the handle that opens streams.
     pub(super) sender: Option<SendRequest<Chunk>>,
     pub(super) streams: Gauge,
-    pub(super) traffic: Arc<Traffic>,
     pub(super) link: Arc<SharedLink>,
     pub(super) full_rates: FullRates,
     pub(super) round_trip: Duration,
-    /// The number of received bytes when a stream was first opened after them, and that time.
-    pub(super) waiting_since: Option<(u64, Instant)>,
     /// The credentials that last accepted `certificates`.
     pub(super) credentials: Arc<Credentials>,
     pub(super) certificates: Vec<CertificateDer<'static>>,

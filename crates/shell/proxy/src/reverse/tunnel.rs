@@ -48,6 +48,13 @@ const _: () = assert!(MAX_H2_STREAMS * STREAM_WINDOW < 1 << 31);
 pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of pings without a call after which a site closes a forward tunnel.
 const MAX_IDLE_PINGS: u32 = 12;
+/// Interval at which a site verifies a tunnel that carries calls.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of those checks after the last data of a call.
+const CHECKS_AFTER_DATA: u32 = 20;
+/// Number of draining tunnels from which silence replaces no more. At the peering's limit, a new
+/// tunnel would displace one that still has calls.
+const MAX_DRAINING: usize = 12;
 
 /// The bytes that a hub sends in place of HTTP/2's preface if it does not admit a verified site.
 pub(super) const FULL: &[u8] = b"F";
@@ -203,11 +210,9 @@ impl Tunnel {
             gateway: None,
             sender: None,
             streams: tunnel.streams.clone(),
-            traffic: Arc::clone(&tunnel.traffic),
             link: Arc::clone(&tunnel.link),
             full_rates: FullRates::default(),
             round_trip: Duration::ZERO,
-            waiting_since: None,
             credentials,
             expires_at: pki::leaf_expiry(&certificates).unwrap_or_default(),
             certificates,
@@ -239,6 +244,7 @@ impl Tunnel {
     /// Runs `serving` until it ends, the peering closes the tunnel, or the other end falls silent.
     pub(super) async fn run(&self, serving: impl Future<Output = Result<(), h2::Error>>) {
         let interval = self.peering.connections.limits.ping_interval;
+        let is_site = self.peering.state.lock().is_site();
         let expire = async {
             sleep(OPEN_TIMEOUT).await;
             while self.phase() != Phase::Starting {
@@ -251,6 +257,7 @@ impl Tunnel {
                 () = self.close.cancelled() => return None,
                 () = self.traffic.received.wait_until_idle_for(2 * interval) => {}
                 () = expire => {}
+                () = self.replace_when_silent(), if is_site && !self.is_forward => {}
             }
             let fix = "check the other gateway, and the network and proxies in between";
             Some(Failure::new(TunnelFailure::TimedOut, "the other end does not respond", fix))
@@ -277,6 +284,33 @@ impl Tunnel {
                 ));
             }
         });
+    }
+
+    /// Has the site replace the tunnel if it falls silent during calls, because the hub cannot dial
+    /// another. Its open calls go on. Never returns.
+    async fn replace_when_silent(&self) {
+        loop {
+            self.link.wait_until_sending().await;
+            let mut idle_checks = 0;
+            while idle_checks < CHECKS_AFTER_DATA {
+                let reads = self.link.reads();
+                sleep(CHECK_INTERVAL).await;
+                idle_checks = if self.link.take_has_sent() { 0 } else { idle_checks + 1 };
+                if self.link.reads() == reads {
+                    self.link.request_ping();
+                }
+                if self.link.is_silent() && self.may_be_replaced() {
+                    self.advance(Phase::Stale);
+                }
+            }
+        }
+    }
+
+    fn may_be_replaced(&self) -> bool {
+        let tunnels = &self.peering.state.lock().tunnels;
+        let draining = tunnels.values().filter(|it| !it.is_forward && it.phase >= Phase::Draining);
+        tunnels.get(&self.id).is_some_and(|it| it.phase == Phase::Open)
+            && draining.count() < MAX_DRAINING
     }
 
     /// Measures the round-trip time, and keeps the connection from looking idle. Never returns.

@@ -59,7 +59,7 @@ async fn retry_goes_to_another_instance_and_starts_no_failover() {
     let mut instances_of_call = async |proxy: &HttpProxy| {
         client.get("/", "").await;
         let mut instances = Vec::new();
-        for status in [503, 200] {
+        for status in [500, 200] {
             let (instance, mut server) = tokio::select! {
                 server = proxy.server() => (0, server),
                 next = with_timeout("a connection", other.accept()) => (1, Script::new(next.unwrap().0)),
