@@ -1,5 +1,7 @@
 //! Tests of endpoint choice, limits and TLS parameters.
 
+mod silent;
+
 use std::{sync::Arc, time::Duration};
 
 use mesh::{
