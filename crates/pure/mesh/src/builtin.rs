@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use model::config_entry::{HeaderModifiers, MeshDirectionalTls, PassiveHealthCheck};
+use model::config_entry::{HeaderModifiers, MeshDirectionalTls};
 
 use crate::access_log::Logger;
 use crate::plan::{
@@ -164,19 +164,10 @@ fn ignored_http_settings(http: &Http) -> impl Iterator<Item = &'static str> {
 
 fn ignored_cluster_settings(cluster: &Cluster) -> impl Iterator<Item = String> {
     let policy = cluster.load_balancer.as_ref().map(|balancer| &*balancer.policy);
-    let policy = policy.filter(|policy| matches!(*policy, "round_robin" | "least_request"));
+    let policy = policy.filter(|policy| *policy == "round_robin");
     let policy = policy.map(|policy| format!("the load balancer policy {policy}"));
-    // Consul sets `MaxEjectionPercent` to 100 for imported services, so that value alone does not
-    // mean that the user configured a check.
-    let has_check = cluster.passive_health_check.as_ref().is_some_and(|check| {
-        let mut rest = check.clone();
-        rest.max_ejection_percent = rest.max_ejection_percent.filter(|percent| *percent != 100);
-        rest != PassiveHealthCheck::default()
-    });
     let has_zero_limit = cluster.limits.as_ref().is_some_and(|it| {
         [it.max_connections, it.max_pending_requests, it.max_concurrent_requests].contains(&Some(0))
     });
-    let others =
-        [has_check.then_some("PassiveHealthCheck"), has_zero_limit.then_some("a limit of 0")];
-    policy.into_iter().chain(others.into_iter().flatten().map(str::to_owned))
+    policy.into_iter().chain(has_zero_limit.then(|| "a limit of 0".to_owned()))
 }

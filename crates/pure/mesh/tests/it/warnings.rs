@@ -32,9 +32,9 @@ fn config_entry_warns_of_ignored_settings() {
         ("proxy-defaults", json!({"Mode": "transparent"}), "only Envoy applies Mode,"),
         ("service-splitter", header("%HOSTNAME%"), "only Envoy applies Splits.RequestHeaders,"),
         (
-            "service-defaults",
-            upstream("PassiveHealthCheck", json!({"MaxFailures": 3})),
-            "only Envoy applies UpstreamConfig.Overrides.PassiveHealthCheck,",
+            "service-resolver",
+            json!({"LoadBalancer": {"Policy": "round_robin"}}),
+            "only Envoy applies LoadBalancer.Policy,",
         ),
         ("mesh", tls("TLSv1_1"), "only Envoy applies TLS.Incoming,"),
         ("mesh", json!({"ValidateClusters": true}), "no proxy applies ValidateClusters"),

@@ -54,8 +54,6 @@ const SERVICE_DEFAULTS: &[Setting] = &[
     ("UpstreamConfig.Defaults.EnvoyClusterJSON", is_set, Ignored),
     ("UpstreamConfig.Overrides.EnvoyListenerJSON", is_set, Ignored),
     ("UpstreamConfig.Overrides.EnvoyClusterJSON", is_set, Ignored),
-    ("UpstreamConfig.Defaults.PassiveHealthCheck", is_set, NeedsEnvoy),
-    ("UpstreamConfig.Overrides.PassiveHealthCheck", is_set, NeedsEnvoy),
     ("UpstreamConfig.Defaults.BalanceOutboundConnections", is_set, NeedsEnvoy),
     ("UpstreamConfig.Overrides.BalanceOutboundConnections", is_set, NeedsEnvoy),
     ("BalanceInboundConnections", is_set, NeedsEnvoy),
@@ -70,7 +68,7 @@ const RESOLVER: &[Setting] = &[
     ("Failover.*.Datacenters", is_set, NamesDatacenter),
     ("Failover.*.Targets.Datacenter", is_set, NamesDatacenter),
     ("Failover.*.Policy", has_unused_regions, UnusedRegions),
-    ("LoadBalancer.Policy", |name| name == "round_robin" || name == "least_request", NeedsEnvoy),
+    ("LoadBalancer.Policy", |name| name == "round_robin", NeedsEnvoy),
     ("LoadBalancer.Policy", |name| name == "ring_hash" || name == "maglev", HashesDiffer),
 ];
 const ROUTER: &[Setting] = &[

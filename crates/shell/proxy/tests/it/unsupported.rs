@@ -63,14 +63,14 @@ async fn other_settings_warn_and_calls_continue() {
         plan.access_logs.text_format = "%TRACE_ID%".into();
         let tls_max_version = "TLSv1_1".into();
         plan.tls.incoming = Some(MeshDirectionalTls { tls_max_version, ..Default::default() });
-        let balancer = LoadBalancer { policy: "least_request".into(), ..LoadBalancer::default() };
+        let balancer = LoadBalancer { policy: "round_robin".into(), ..LoadBalancer::default() };
         plan.clusters.get_mut(LOCAL_APP).unwrap().load_balancer = Some(balancer);
     })
     .await;
     let warnings = db.counters.status().warnings;
     assert_eq!(warnings.len(), 4, "{warnings:?}");
     for (warning, setting) in
-        warnings.iter().zip(["planner", "AccessLogs", "TLS.Incoming", "least_request"])
+        warnings.iter().zip(["planner", "AccessLogs", "TLS.Incoming", "round_robin"])
     {
         assert!(warning.contains(setting), "{warning}");
     }
