@@ -13,6 +13,7 @@
 //! they inspect is the one that the proxy forwards. They read its target through [`unmask`].
 
 mod client_cert;
+mod grpc;
 mod head;
 mod mask;
 mod matcher;
@@ -24,6 +25,7 @@ mod retry;
 mod route;
 
 pub use client_cert::{FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri, forwarded_uri_pattern};
+pub use grpc::GrpcFraming;
 pub use head::{
     FORWARDED_PROTO, MAX_HEAD_BYTES, Rejection, RequestSpec, has_unknown_coding, is_grpc,
     remove_hop_by_hop, sanitize, sanitize_as_root,

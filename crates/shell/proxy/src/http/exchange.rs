@@ -7,7 +7,7 @@ use std::sync::{
 
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
-    header::{CONNECTION, CONTENT_LENGTH, EXPECT, SET_COOKIE, TRANSFER_ENCODING, UPGRADE},
+    header::{CONNECTION, CONTENT_LENGTH, EXPECT, SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
 };
 use http_body_util::{Either, Full};
@@ -15,7 +15,7 @@ use hyper::{
     body::{Body, Incoming},
     upgrade::OnUpgrade,
 };
-use mesh::request::{is_grpc, remove_hop_by_hop, sanitize, sanitize_as_root};
+use mesh::request::{GrpcFraming, is_grpc, remove_hop_by_hop, sanitize, sanitize_as_root};
 use model::mesh::traffic::Reason;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -274,8 +274,12 @@ impl Session {
             headers.append(SET_COOKIE, cookie);
         }
         let Some((downstream, head)) = upgrade.filter(|_| is_upgraded) else {
-            let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress, responded);
-            return Ok(response.map(|body| Either::Left(forward(body))));
+            let grpc = awaits_grpc_status(head, &response).then(GrpcFraming::default);
+            return Ok(response.map(|body| {
+                let mut body = ForwardedBody::new(body, lease, deadline, in_progress, responded);
+                body.grpc = grpc;
+                Either::Left(body)
+            }));
         };
 
         // The tunnel starts after hyper has sent this response and released the connection.
@@ -288,6 +292,15 @@ impl Session {
         *self.tunnel.lock() = Some(Box::new(tunnel));
         Ok(response.map(|_| Either::Right(Full::default())))
     }
+}
+
+/// Returns `true` if the client takes the outcome of its call from the response's trailers, which
+/// may follow any message. To any other client, they would make a truncated body look complete.
+fn awaits_grpc_status(request: &Parts, response: &Response<Incoming>) -> bool {
+    request.version == Version::HTTP_2
+        && response.body().size_hint().exact().is_none()
+        && is_grpc(response.headers())
+        && request.headers.contains_key(TE)
 }
 
 fn opens_tunnel(method: &Method, status: StatusCode) -> bool {

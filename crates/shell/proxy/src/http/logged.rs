@@ -100,7 +100,8 @@ impl Body for LoggedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
-        if matches!(frame, Some(Err(_))) {
+        let has_failed = matches!(&self.inner, Either::Left(forwarded) if forwarded.has_failed);
+        if has_failed || matches!(frame, Some(Err(_))) {
             self.record.set_outcome("UC", "upstream_reset_after_response_started");
         }
         match frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {

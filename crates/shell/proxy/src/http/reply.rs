@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::{
-    HeaderValue, Response, StatusCode,
+    HeaderMap, HeaderValue, Response, StatusCode,
     header::{CONTENT_TYPE, LOCATION},
 };
 use mesh::request::{Rejection, unmask};
@@ -120,6 +120,15 @@ impl LocalReply {
         *response.status_mut() = status;
         response.map(|_| Bytes::from_static(text.as_bytes()))
     }
+}
+
+/// Returns the trailers of a gRPC stream whose upstream connection was lost.
+pub(super) fn unavailable_trailers() -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    trailers.insert("grpc-status", grpc_status(StatusCode::SERVICE_UNAVAILABLE).into());
+    let message = HeaderValue::from_static("upstream connection lost during the response");
+    trailers.insert("grpc-message", message);
+    trailers
 }
 
 /// Maps a status as the gRPC specification does.

@@ -1,6 +1,7 @@
 //! The body of a response, which holds the request's resources until it ends.
 
 use std::{
+    error::Error,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -10,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use mesh::request::GrpcFraming;
 use model::mesh::traffic::{LastError, Reason};
 
 use super::{
@@ -17,6 +19,7 @@ use super::{
     call::{RespondedCall, status_failure},
     deadline::Deadline,
     pool::Lease,
+    reply::unavailable_trailers,
 };
 use crate::{flows::failure, stats::Counter};
 
@@ -62,6 +65,10 @@ pub(super) struct ForwardedBody {
     lease: Option<Lease>,
     deadline: Option<Deadline>,
     call: Option<RespondedCall>,
+    /// Set for a gRPC response that the proxy may end with a status of its own.
+    pub(super) grpc: Option<GrpcFraming>,
+    /// `true` once the upstream's body has failed.
+    pub(super) has_failed: bool,
     _request: InProgress,
 }
 
@@ -74,7 +81,15 @@ impl ForwardedBody {
         call: Option<RespondedCall>,
     ) -> Self {
         let incoming = ReceivedBody::new(incoming, lease.backlogs());
-        let mut body = Self { incoming, lease: Some(lease), deadline, call, _request: request };
+        let mut body = Self {
+            incoming,
+            lease: Some(lease),
+            deadline,
+            call,
+            grpc: None,
+            has_failed: false,
+            _request: request,
+        };
         body.record_progress(false);
         body
     }
@@ -83,6 +98,22 @@ impl ForwardedBody {
         if let Some((call, lease)) = self.call.take().zip(self.lease.as_ref()) {
             error.endpoint = lease.target.address.to_string().into();
             call.fail(error);
+        }
+    }
+
+    /// Ends a body that has failed. gRPC clients reconnect after `UNAVAILABLE`, which a lost
+    /// connection gives them without a proxy, but they read a reset as `INTERNAL`.
+    ///
+    /// A partial message still gets the reset: a gRPC-Web bridge appends trailers to the body,
+    /// where they would pass for the rest of the message.
+    fn fail(&mut self, error: BodyError) -> Result<Frame<Bytes>, BodyError> {
+        self.count_failure(failure(Reason::Reset, &error));
+        self.has_failed = true;
+        let is_between_messages = self.grpc.take().is_some_and(GrpcFraming::is_between_messages);
+        if is_between_messages && error.downcast_ref().is_some_and(is_connection_lost) {
+            Ok(Frame::trailers(unavailable_trailers()))
+        } else {
+            Err(error)
         }
     }
 
@@ -98,6 +129,11 @@ impl ForwardedBody {
             lease.release();
         }
     }
+}
+
+/// Returns `false` for the reset of one stream, whose code is passed on to the client.
+fn is_connection_lost(error: &hyper::Error) -> bool {
+    !error.source().and_then(|cause| cause.downcast_ref()).is_some_and(h2::Error::is_reset)
 }
 
 impl Drop for ForwardedBody {
@@ -127,8 +163,15 @@ impl Body for ForwardedBody {
             }
             return Poll::Pending;
         };
-        let frame = frame.transpose();
-        let frame = frame.inspect_err(|error| self.count_failure(failure(Reason::Reset, error)))?;
+        let frame = match frame.transpose() {
+            Ok(frame) => frame,
+            Err(error) => return Poll::Ready(Some(self.fail(error))),
+        };
+        if let Some(framing) = &mut self.grpc
+            && let Some(data) = frame.as_ref().and_then(Frame::data_ref)
+        {
+            framing.advance(data);
+        }
         if let Some(trailers) = frame.as_ref().and_then(Frame::trailers_ref)
             && let Some(error) =
                 self.call.as_ref().and_then(|it| status_failure(&it.flow, 200, trailers))

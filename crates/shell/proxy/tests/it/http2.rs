@@ -19,6 +19,8 @@ type Exchange = (Request<RecvStream>, SendResponse<Bytes>);
 
 // Frame types with their flags. `HEADERS` is a whole request.
 const HEADERS: [u8; 2] = [1, 5];
+const OPEN_HEADERS: [u8; 2] = [1, 4];
+const DATA: [u8; 2] = [0, 0];
 const RST_STREAM: [u8; 2] = [3, 0];
 const SETTINGS: [u8; 2] = [4, 0];
 
@@ -247,8 +249,6 @@ async fn large_body_survives_a_late_rejection_of_http1() {
 
 #[tokio::test]
 async fn stalled_streams_of_small_messages_spare_the_stream_of_another_caller() {
-    const DATA: [u8; 2] = [0, 0];
-    const OPEN_HEADERS: [u8; 2] = [1, 4];
     const STATUS_200: &[u8] = b"\x88";
     let proxy = HttpProxy::start(|_| {}).await;
     let mut builder = h2::client::Builder::new();
@@ -303,5 +303,52 @@ async fn requests_with_an_empty_data_frame_spare_the_connection() {
         for (response, ..) in uploads {
             assert_eq!(with_timeout("a response", response).await.unwrap().status(), 200);
         }
+    }
+}
+
+#[tokio::test]
+async fn only_a_grpc_stream_that_loses_its_server_between_messages_ends_with_unavailable() {
+    // HPACK for status 200 with a content type, and for a content length.
+    const GRPC: &[u8] = b"\x88\x0f\x10\x10application/grpc";
+    const TEXT: &[u8] = b"\x88\x0f\x10\x0atext/plain";
+    const MESSAGE: &[u8] = b"\0\0\0\0\x02hi";
+    let sized = [GRPC, b"\x0f\x0d\x0299"].concat();
+    let cancel = frame(RST_STREAM, 1, &u32::from(Reason::CANCEL).to_be_bytes());
+    let go_away = frame([7, 0], 0, &[0, 0, 0, 1, 0, 0, 0, 2]);
+    let reset = Err(Reason::INTERNAL_ERROR);
+    for (has_te, head, body, last, expected) in [
+        (true, GRPC, MESSAGE, &[][..], Ok("14")),
+        (true, GRPC, MESSAGE, &go_away[..], Ok("14")),
+        (true, GRPC, MESSAGE, &cancel[..], Err(Reason::CANCEL)),
+        (true, GRPC, &MESSAGE[..6], &[][..], reset),
+        (true, TEXT, MESSAGE, &[][..], reset),
+        (true, &sized[..], MESSAGE, &[][..], reset),
+        (false, GRPC, MESSAGE, &[][..], reset),
+    ] {
+        let proxy = HttpProxy::start(|_| {}).await;
+        let mut request = grpc("/a");
+        if !has_te {
+            request.headers_mut().remove("te");
+        }
+        let (response, _upload) = client(&proxy).await.send_request(request, false).unwrap();
+        let (mut server, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
+        server.write_all(&frame(SETTINGS, 0, &[])).await.unwrap();
+        let mut received = Vec::new();
+        while !received.ends_with(&frame(OPEN_HEADERS, 1, &[])[3..]) {
+            received.push(with_timeout("a request", server.read_u8()).await.unwrap());
+        }
+        let start = [frame(OPEN_HEADERS, 1, head), frame(DATA, 1, body)].concat();
+        server.write_all(&start).await.unwrap();
+        let mut response = with_timeout("a response", response).await.unwrap().into_body();
+        assert_eq!(data(&mut response).await, body);
+        server.write_all(last).await.unwrap();
+        server.shutdown().await.unwrap();
+        let end = with_timeout("the end", response.trailers()).await;
+        let status = end.as_ref().map(|it| it.as_ref().unwrap()["grpc-status"].to_str().unwrap());
+        assert_eq!(
+            status.map_err(|it| it.reason().unwrap()),
+            expected,
+            "{head:?} {body:?} {last:?}"
+        );
     }
 }
