@@ -125,7 +125,10 @@ fn client_and_application_see_the_same_through_both_proxies() {
     let generated = (0..setting("DIFFERENTIAL_CALLS", 120)).map(|_| Call::generate(&mut random));
     let behaviour = Behaviour::Hold(2 * MAX_STREAMS + 1);
     let above_stream_limit = Call { behaviour, is_http2: true, ..Call::plain(Upstream::Http2) };
-    let calls = Call::with_every_character().chain([above_stream_limit]).chain(generated);
+    let mut offers_tls = Call::plain(Upstream::Http1);
+    offers_tls.request.headers.extend([("Connection", "Upgrade"), ("Upgrade", "TLS/1.2")]);
+    let calls =
+        Call::with_every_character().chain([above_stream_limit, offers_tls]).chain(generated);
     let compare = |call: Call| {
         let [envoy, built_in] = deployments.each_ref().map(|it| it.observe(&call));
         // Every generated request is valid, so two equal rejections prove nothing.

@@ -31,6 +31,8 @@ pub enum Feature {
     HandshakeFailureAttribute,
     /// ECDSA certificates with P-384 or P-521 keys.
     LargeCurves,
+    /// `ignore_http_11_upgrade`.
+    IgnoredUpgrades,
 }
 
 impl Feature {
@@ -45,6 +47,7 @@ impl Feature {
             Self::DiscoveredFilters | Self::UpstreamSpans | Self::CallReports => Release(1, 28),
             Self::HandshakeFailureAttribute => Release(1, 29),
             Self::LargeCurves => Release(1, 33),
+            Self::IgnoredUpgrades => Release(1, 34),
         }
     }
 }

@@ -10,8 +10,9 @@ use crate::{
         HttpConnectionManager, MetadataEntry,
         http_connection_manager::{ForwardClientCertDetails, PathWithEscapedSlashesAction},
         http_protocol_options::HeadersWithUnderscoresAction,
+        string_matcher::MatchPattern,
     },
-    release::Release,
+    release::{Feature, Release},
 };
 
 /// Envoy rejects a listener whose limit on request headers is 0 or exceeds this.
@@ -39,6 +40,7 @@ pub(super) fn filter(
             route_config_name: http.route_name.to_string(),
         }),
         tracing: Some(tracing::render(http.tracing_json.as_deref(), output)),
+        http_protocol_options: output.envoy.has(Feature::IgnoredUpgrades).then(ignore_tls_upgrade),
         http2_protocol_options: (http.protocol != Protocol::Http).then_some(Empty {}),
         max_request_headers_kb: http
             .max_request_headers_kb
@@ -103,6 +105,13 @@ pub(super) fn filter(
 pub(super) fn caller_metadata_filter(envoy: Release) -> Filter {
     let request_rules = caller_metadata(envoy);
     http_filter("header_to_metadata", "Config", &proto::HeaderToMetadata { request_rules })
+}
+
+/// Makes Envoy serve a request that offers an upgrade to TLS (RFC 2817), instead of responding with
+/// 403. Apache HttpClient 5.4 makes that offer by default.
+fn ignore_tls_upgrade() -> proto::Http1ProtocolOptions {
+    let tls = matcher::string(MatchPattern::Prefix("TLS/".into()), true);
+    proto::Http1ProtocolOptions { ignore_http_11_upgrade: vec![tls] }
 }
 
 fn http_filter(name: &str, message: &str, config: &impl proto::Message) -> Filter {

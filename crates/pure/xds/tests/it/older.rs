@@ -81,3 +81,14 @@ fn routes_and_rules_use_only_the_fields_of_their_release() {
         assert_eq!(engines, [minor < 25, minor >= 25], "{minor}: {text}");
     }
 }
+
+#[test]
+fn offer_of_a_tls_upgrade_is_ignored_from_1_34() {
+    let mut plan = plan();
+    chain(&mut plan).forwarding = http(Vec::new());
+    for minor in [33, 34] {
+        let filter = filters(&render_for(minor, &plan)).pop().unwrap();
+        let manager: proto::HttpConnectionManager = unpack(filter.typed_config.as_ref());
+        assert_eq!(manager.http_protocol_options.is_some(), minor == 34);
+    }
+}
