@@ -97,6 +97,9 @@ fn serve_http1(mut stream: &TcpStream, scripts: &Scripts) -> Option<()> {
         let call = &script.call;
         let is_early = call.behaviour == Behaviour::RespondEarly;
         if !is_early {
+            if request.header("expect").is_some() {
+                stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").ok()?;
+            }
             request = request.read_http1_body(&mut reader)?;
         }
         let option = if is_early { "close" } else { "keep-alive" };

@@ -17,9 +17,10 @@ use super::generate::Content;
 
 /// Header that identifies a call, in its request and in the application's response.
 pub(super) const ID: &str = "x-call";
-/// Headers that only Envoy adds, or that describe one connection or one run.
-const IGNORED: [&str; 6] =
-    [ID, "connection", "date", "server", "transfer-encoding", "x-request-id"];
+/// Headers that only Envoy adds, or that describe one connection or one run. Envoy also answers
+/// `expect` itself, which the built-in proxy leaves to the application.
+const IGNORED: [&str; 7] =
+    [ID, "connection", "date", "expect", "server", "transfer-encoding", "x-request-id"];
 const CHUNK_BYTES: usize = 10_000;
 
 pub(super) type Http2Body = BoxBody<Bytes, io::Error>;

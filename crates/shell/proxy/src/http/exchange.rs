@@ -29,7 +29,7 @@ use super::{
     opaque::may_relay,
     pool::Pool,
     reply::LocalReply,
-    request_body::{BodySource, MAX_RESEND_BYTES, MAX_RETRY_BYTES},
+    request_body::{BodySource, CONTINUE, MAX_RESEND_BYTES, MAX_RETRY_BYTES},
     response_body::{Activity, ForwardedBody, ResponseBody},
     tunnel::Tunnel,
     upstream::Delivery,
@@ -234,6 +234,9 @@ impl Session {
         let backlogs = (head.version == Version::HTTP_2).then_some(&*self.backlogs);
         let body = BodySource::new(ReceivedBody::new(body, backlogs), capacity, progress);
         body.count_into(call.record.received(), call.usage.as_ref());
+        if take_expectation(head) && upgrade.is_none() {
+            body.hold(route.idle_timeout);
+        }
         let delivery = Delivery {
             head,
             verbatim_target,
@@ -251,6 +254,9 @@ impl Session {
         };
         *is_body_abandoned = !body.has_ended() && !result.as_ref().is_ok_and(may_keep_reading);
         let (mut response, lease) = result?;
+        // A client that got no `100 Continue` may omit its body, so its connection must close.
+        let unrequested = body.note_response(response.status());
+        *is_body_abandoned |= unrequested.is_some();
         let is_upgraded = opens_tunnel(&head.method, response.status());
         if head.method == Method::CONNECT && is_connect_ignored(&response)
             || is_upgraded && upgrade.is_none()
@@ -276,7 +282,8 @@ impl Session {
         let Some((downstream, head)) = upgrade.filter(|_| is_upgraded) else {
             let grpc = awaits_grpc_status(head, &response).then(GrpcFraming::default);
             return Ok(response.map(|body| {
-                let mut body = ForwardedBody::new(body, lease, deadline, in_progress, responded);
+                let mut body =
+                    ForwardedBody::new(body, lease, deadline, in_progress, responded, unrequested);
                 body.grpc = grpc;
                 Either::Left(body)
             }));
@@ -324,11 +331,16 @@ fn closes_connection(response: &Response<Incoming>) -> bool {
     )
 }
 
+/// Removes `Expect`, and returns `true` if the client waits for `100 Continue` and can be sent one.
+fn take_expectation(head: &mut Parts) -> bool {
+    let expectation = head.headers.remove(EXPECT);
+    expectation.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(CONTINUE.as_bytes()))
+        && head.version == Version::HTTP_11
+}
+
 /// Derives `Content-Length` from the body as hyper delimits it, so that the upstream cannot see the
 /// end of the request elsewhere.
 fn set_framing(head: &mut Parts, body: &Incoming) {
-    // hyper sends `100 Continue` itself when the body is first read.
-    head.headers.remove(EXPECT);
     let has_content = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
     if !body.is_end_stream() {
         match body.size_hint().exact() {

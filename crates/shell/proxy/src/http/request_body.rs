@@ -1,22 +1,30 @@
 //! A request body that is streamed to the upstream, and whose beginning can be sent again.
+//!
+//! hyper sends `100 Continue` to a client that expects it when its body is first read. Such a body
+//! is therefore *held*: it stays unread until the upstream asks for it, or stays silent.
 
 use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{
+    HeaderMap, HeaderValue, Request, StatusCode, Version,
+    header::{CONNECTION, EXPECT},
+};
 use hyper::body::{Body, Frame};
-use mesh::request::FORWARDED_CLIENT_CERT;
+use mesh::{plan::UpstreamTls, request::FORWARDED_CLIENT_CERT};
 use parking_lot::Mutex;
+use tokio::time::{Sleep, sleep};
 
 use super::{
     backlog::{BodyError, ReceivedBody},
     deadline::Progress,
 };
-use crate::{flows::Usage, stats::Counter};
+use crate::{dialer::Target, flows::Usage, stats::Counter};
 
 /// Maximum size of a request body that a route's retry policy can send again, in bytes. Equal to
 /// Envoy's buffer limit.
@@ -26,6 +34,10 @@ pub(super) const MAX_RETRY_BYTES: usize = 1 << 20;
 pub(super) const MAX_RESEND_BYTES: usize = 64 << 10;
 /// Minimum size that a recorded chunk counts as, in bytes, because it retains a whole read buffer.
 const MIN_CHUNK_COST: usize = 4 * 1024;
+/// Silence of the upstream after which a held body is sent, because a server may ignore `Expect`.
+/// Equal to the default of curl and Go.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CONTINUE: &str = "100-continue";
 
 /// The client's body, which the attempts of a request share. `None` if it is empty.
 #[derive(Debug)]
@@ -46,6 +58,29 @@ struct Recording {
     progress: Option<Arc<Progress>>,
     received: Option<Arc<Counter>>,
     usage: Option<Arc<Usage>>,
+    hold: Option<Hold>,
+}
+
+/// The wait for the upstream to ask for the body.
+#[derive(Debug)]
+struct Hold {
+    timeout: Duration,
+    /// Starts when an attempt sends its head.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// A body that was held when the response began. If it still is, dropping this closes the
+/// upstream's connection, so it must outlive the response.
+#[derive(Debug)]
+pub(super) struct UnrequestedBody(Arc<Mutex<Recording>>);
+
+impl Drop for UnrequestedBody {
+    fn drop(&mut self) {
+        let mut recording = self.0.lock();
+        if recording.hold.is_some() {
+            recording.detach();
+        }
+    }
 }
 
 /// The body of one attempt.
@@ -81,6 +116,7 @@ impl BodySource {
             progress,
             received: None,
             usage: None,
+            hold: None,
         }))))
     }
 
@@ -91,6 +127,56 @@ impl BodySource {
             recording.received = counter;
             recording.usage = usage.cloned();
         }
+    }
+
+    /// Holds the body of a client that expects `100 Continue`. The wait ends in time for the body
+    /// to arrive within the route's `idle_timeout`.
+    pub(super) fn hold(&self, idle_timeout: Option<Duration>) {
+        let Some(recording) = &self.0 else { return };
+        let timeout = idle_timeout.map_or(CONTINUE_TIMEOUT, |idle| CONTINUE_TIMEOUT.min(idle / 2));
+        recording.lock().hold = Some(Hold { timeout, timer: None });
+    }
+
+    /// Makes an attempt's `request` ask the upstream whether it wants the body, if that is held.
+    pub(super) fn forward_expectation(&self, request: &mut Request<RequestBody>, target: &Target) {
+        let Some(shared) = &self.0 else { return };
+        let mut recording = shared.lock();
+        let Some(Hold { timer, .. }) = &mut recording.hold else { return };
+        *timer = None;
+        // hyper does not report HTTP/2's interim responses, so every wait would time out.
+        if request.version() == Version::HTTP_2 {
+            return recording.release();
+        }
+        let attempt = recording.attempt;
+        drop(recording);
+        let shared = Arc::downgrade(shared);
+        request.headers_mut().insert(EXPECT, HeaderValue::from_static(CONTINUE));
+        // An application that responds without asking for the body might read it as another
+        // request, which no intention has checked.
+        if !matches!(target.config().tls, Some(UpstreamTls::Mutual { .. })) {
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        hyper::ext::on_informational(request, move |response| {
+            let Some(shared) = shared.upgrade() else { return };
+            let mut recording = shared.lock();
+            if response.status() == StatusCode::CONTINUE && recording.attempt == attempt {
+                recording.release();
+            }
+        });
+    }
+
+    /// Notes the final `status`. Returns `None` if the body is not held.
+    pub(super) fn note_response(&self, status: StatusCode) -> Option<UnrequestedBody> {
+        let shared = self.0.as_ref()?;
+        let mut recording = shared.lock();
+        recording.hold.as_ref()?;
+        // A server that ignores `Expect` may stream its response while it reads the body. After an
+        // error the timer keeps running, for one that drains the body before it finishes.
+        if status.is_success() {
+            recording.release();
+        }
+        drop(recording);
+        Some(UnrequestedBody(Arc::clone(shared)))
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -130,10 +216,7 @@ impl BodySource {
         if recording.capacity.is_none() {
             return false;
         }
-        recording.attempt += 1;
-        if let Some(waker) = recording.waker.take() {
-            waker.wake();
-        }
+        recording.detach();
         true
     }
 }
@@ -147,12 +230,33 @@ impl Drop for BodySource {
 }
 
 impl Recording {
+    /// Fails the body of the current attempt.
+    fn detach(&mut self) {
+        self.attempt += 1;
+        self.wake();
+    }
+
+    fn release(&mut self) {
+        self.hold = None;
+        self.wake();
+    }
+
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
     /// Reads from the client, after the current attempt has sent all recorded chunks.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         if self.has_ended {
             return Poll::Ready(None);
         }
         self.waker = Some(cx.waker().clone());
+        if let Some(Hold { timeout, timer }) = &mut self.hold {
+            ready!(timer.get_or_insert_with(|| Box::pin(sleep(*timeout))).as_mut().poll(cx));
+            self.hold = None;
+        }
         let chunk = match ready!(Pin::new(&mut self.incoming).poll_frame(cx)) {
             Some(Ok(frame)) if frame.is_data() => frame.into_data().ok(),
             Some(Ok(frame)) => {
@@ -205,7 +309,7 @@ impl Body for RequestBody {
         let Some(shared) = &this.recording else { return Poll::Ready(None) };
         let mut recording = shared.lock();
         if recording.attempt != this.attempt {
-            return Poll::Ready(Some(Err("the request is being retried".into())));
+            return Poll::Ready(Some(Err("the request was retried or declined".into())));
         }
         let chunk = match recording.chunks.get(this.next_chunk) {
             Some(chunk) => Some(chunk.clone()),

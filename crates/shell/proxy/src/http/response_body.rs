@@ -20,6 +20,7 @@ use super::{
     deadline::Deadline,
     pool::Lease,
     reply::unavailable_trailers,
+    request_body::UnrequestedBody,
 };
 use crate::{flows::failure, stats::Counter};
 
@@ -70,6 +71,7 @@ pub(super) struct ForwardedBody {
     /// `true` once the upstream's body has failed.
     pub(super) has_failed: bool,
     _request: InProgress,
+    _unrequested: Option<UnrequestedBody>,
 }
 
 impl ForwardedBody {
@@ -79,6 +81,7 @@ impl ForwardedBody {
         deadline: Option<Deadline>,
         request: InProgress,
         call: Option<RespondedCall>,
+        unrequested: Option<UnrequestedBody>,
     ) -> Self {
         let incoming = ReceivedBody::new(incoming, lease.backlogs());
         let mut body = Self {
@@ -89,6 +92,7 @@ impl ForwardedBody {
             grpc: None,
             has_failed: false,
             _request: request,
+            _unrequested: unrequested,
         };
         body.record_progress(false);
         body

@@ -302,6 +302,7 @@ impl Delivery<'_> {
         *request.method_mut() = self.head.method.clone();
         *request.uri_mut() = uri;
         *request.headers_mut() = headers;
+        self.body.forward_expectation(&mut request, target);
         request
     }
 }

@@ -17,6 +17,8 @@ use crate::{
 };
 
 const POST: &str = "POST / HTTP/1.1\nhost: db\ncontent-length: 4\n\nbody";
+const EXPECTING: &str = "PUT / HTTP/1.1\nhost: db\nexpect: 100-Continue\ncontent-length: 4\n\n";
+const CONTINUE: &str = "HTTP/1.1 100 Continue\n\n";
 const UPGRADE: &str = "connection: Upgrade\nupgrade: websocket\n";
 
 #[tokio::test]
@@ -347,4 +349,94 @@ async fn shutdown_finishes_requests_and_closes_idle_connections() {
     assert_eq!(header(&busy.head().await, "connection"), Some("close"));
     assert_eq!(busy.rest().await, "finished");
     with_timeout("the proxy's exit", proxy.task).await.unwrap();
+}
+
+#[tokio::test]
+async fn application_behind_two_proxies_asks_for_the_body_or_declines_it() {
+    let last = HttpProxy::start(|_| {}).await;
+    let first = HttpProxy::start(|plan| *app_cluster(plan) = static_cluster(&[last.port])).await;
+    let mut client = first.client().await;
+    client.send(EXPECTING).await;
+    let mut server = last.server().await;
+    let head = server.head().await;
+    assert_eq!(header(&head, "expect"), Some("100-continue"));
+    assert_eq!(header(&head, "connection"), Some("close"));
+    server.send(CONTINUE).await;
+    assert_eq!(client.head().await, CONTINUE);
+    client.send("body").await;
+    server.read_until("body").await;
+    server.respond(201, "").await;
+    assert_eq!(client.response().await, "201 ");
+    assert_eq!(server.rest().await, "", "the connection must not return to the pool");
+
+    client.send(EXPECTING).await;
+    let mut server = last.server().await;
+    server.head().await;
+    server.send("HTTP/1.1 103 X\n\nHTTP/1.1 307 X\ncontent-length: 5\n\n").await;
+    let head = client.head().await;
+    assert_eq!((&head[9..12], header(&head, "connection")), ("307", Some("close")));
+    client.send("body").await;
+    server.send("moved").await;
+    assert_eq!(client.rest().await, "moved");
+    assert_eq!(server.rest().await, "", "a declined body could pass for another request");
+}
+
+#[tokio::test]
+async fn application_that_ignores_the_expectation_gets_the_body() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    for (start, status) in [
+        ("", "100"),
+        ("HTTP/1.1 200 X\ncontent-length: 1\n\n", "200"),
+        ("HTTP/1.1 401 X\n\n", "401"),
+    ] {
+        let mut client = proxy.client().await;
+        client.send(EXPECTING).await;
+        let mut server = proxy.server().await;
+        server.head().await;
+        server.send(start).await;
+        assert_eq!(&client.head().await[9..12], status);
+        client.send("body").await;
+        assert_eq!(server.read_until("body").await, "body");
+    }
+}
+
+#[tokio::test]
+async fn retry_repeats_the_expectation_until_the_body_was_requested() {
+    let proxy = HttpProxy::start(|plan| {
+        route(plan).retry_on = vec!["5xx".into()];
+        route(plan).num_retries = 2;
+    })
+    .await;
+    let mut client = proxy.client().await;
+    client.send(&format!("{EXPECTING}body")).await;
+    for interim in ["", CONTINUE] {
+        let mut server = proxy.server().await;
+        assert_eq!(header(&server.head().await, "expect"), Some("100-continue"));
+        server.send(&format!("{interim}HTTP/1.1 503 X\nconnection: close\n\n")).await;
+        server.rest().await;
+    }
+    let mut server = proxy.server().await;
+    assert_eq!(header(&server.read_until("\n\nbody").await, "expect"), None);
+    server.respond(201, "").await;
+    assert_eq!(client.head().await, CONTINUE);
+    assert_eq!(client.response().await, "201 ");
+}
+
+#[tokio::test]
+async fn drops_other_interim_responses_and_trailers_that_were_not_agreed() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    for (te, announced) in [("", "trailer: x-sum\n"), ("te: trailers\n", "")] {
+        let mut client = proxy.client().await;
+        client.get("/", te).await;
+        let mut server = proxy.server().await;
+        server.head().await;
+        server
+            .send("HTTP/1.1 102 X\n\nHTTP/1.1 103 X\n\nHTTP/1.1 200 X\nconnection: close\n")
+            .await;
+        server
+            .send(&format!("{announced}transfer-encoding: chunked\n\n1\na\n0\nx-sum: 1\n\n"))
+            .await;
+        assert_eq!(&client.head().await[9..12], "200");
+        assert_eq!(client.head().await, "1\na\n0\n\n", "{te}{announced}");
+    }
 }

@@ -352,3 +352,17 @@ async fn only_a_grpc_stream_that_loses_its_server_between_messages_ends_with_una
         );
     }
 }
+
+#[tokio::test]
+async fn proxy_answers_the_expectation_for_an_application_with_only_http2() {
+    let proxy = HttpProxy::start(|plan| app_cluster(plan).protocol = Protocol::Http2).await;
+    let mut client = proxy.client().await;
+    client.send("POST / HTTP/1.1\nhost: db\nexpect: 100-continue\ncontent-length: 4\n\n").await;
+    let (stream, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
+    assert!(h2::server::handshake(stream).await.is_err());
+    let (mut request, _responder) = next(&mut server(&proxy).await).await;
+    assert_eq!(request.headers().get("expect"), None);
+    assert_eq!(client.head().await, "HTTP/1.1 100 Continue\n\n");
+    client.send("body").await;
+    assert_eq!(data(request.body_mut()).await, "body");
+}
