@@ -167,7 +167,7 @@ impl ForwardProxy {
     pub async fn connect(&self, timeout: Duration) -> Result<TcpStream, ProxyError> {
         let proxy = self.proxy.as_ref().ok_or(ProxyError::InvalidUrl)?;
         let target = self.target.as_deref().ok_or(ProxyError::InvalidHost)?;
-        self.guard.check()?;
+        self.guard.check(target)?;
         let deadline = Instant::now() + timeout;
         let dial = async {
             let stream = tcp::connect(address_of(proxy)).await?;
@@ -179,7 +179,7 @@ impl ForwardProxy {
         let request = async {
             let handshake = proxy::handshake(&mut stream, proxy, target);
             if proxy.basic_auth().is_some() {
-                self.guard.send(handshake).await
+                self.guard.send(target, handshake).await
             } else {
                 handshake.await
             }

@@ -1,7 +1,13 @@
 //! Limits how often a forward proxy gets a wrong password, because the directory behind it locks
 //! the account after a few failures.
+//!
+//! A proxy may give the same status for a target that the account may not reach, as Squid does. A
+//! rejection therefore pauses its own target, and all targets only if a second one is rejected
+//! before the proxy accepts the password again. A forbidden peer may have several addresses, so the
+//! targets that the proxy has accepted are exempt, until one of them is rejected too.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     pin::pin,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -17,6 +23,7 @@ const MAX_TURN: Duration = Duration::from_secs(2);
 /// Number of consecutive rejections from which only one retry in each long pause is permitted. A
 /// gateway cannot authenticate a retry, and directories commonly lock at the fifth failure.
 const MAX_QUICK_REJECTIONS: u32 = 4;
+const MAX_ACCEPTED_TARGETS: usize = 1_024;
 
 /// Returns the pause after consecutive `rejections`. The first is short, because a proxy also
 /// rejects a correct password while its directory restarts.
@@ -37,31 +44,80 @@ pub(crate) struct PasswordGuard {
 #[derive(Debug, Default)]
 struct State {
     is_confirmed: bool,
+    /// Rejections of any target since the password was last accepted, and the first one's target.
     rejections: u32,
-    /// The latest rejection, and the end of its pause.
-    paused: Option<(ProxyError, Instant)>,
+    first_rejected: Option<String>,
+    /// The pause of all targets but the `accepted` ones.
+    shared: Option<Pause>,
+    accepted: BTreeSet<String>,
+    /// The consecutive rejections of each target, and its own pause.
+    targets: BTreeMap<String, (u32, Pause)>,
     resumed_at: Option<Instant>,
 }
 
+#[derive(Debug)]
+struct Pause {
+    error: ProxyError,
+    end: Instant,
+}
+
 impl State {
-    fn check(&self) -> Result<(), ProxyError> {
-        match &self.paused {
-            Some((error, end)) if Instant::now() < *end => Err(error.clone()),
-            _ => Ok(()),
+    fn check(&self, target: &str) -> Result<(), ProxyError> {
+        let own = self.targets.get(target).map(|(_, own)| own);
+        let shared = self.shared.iter().filter(|_| !self.accepted.contains(target));
+        let current = shared.chain(own).find(|it| Instant::now() < it.end);
+        current.map_or(Ok(()), |it| Err(it.error.clone()))
+    }
+
+    fn record(&mut self, target: &str, result: &Result<(), ProxyError>) {
+        match result {
+            // Requests that were sent before the pause began neither end nor extend it.
+            _ if self.check(target).is_err() => {}
+            Ok(()) => {
+                let mut targets = std::mem::take(&mut self.targets);
+                targets.remove(target);
+                let mut accepted = std::mem::take(&mut self.accepted);
+                if accepted.len() < MAX_ACCEPTED_TARGETS {
+                    accepted.insert(target.to_owned());
+                }
+                *self = Self { is_confirmed: true, accepted, targets, ..Self::default() };
+            }
+            Err(error @ ProxyError::Unauthorized { .. }) => self.reject(target, error),
+            Err(_) => {}
         }
     }
 
-    fn record(&mut self, result: &Result<(), ProxyError>) {
-        match result {
-            // Requests that were sent before the pause began neither end nor extend it.
-            _ if self.check().is_err() => {}
-            Ok(()) => *self = Self { is_confirmed: true, ..Self::default() },
-            Err(error @ ProxyError::Unauthorized { .. }) => {
-                self.is_confirmed = false;
-                self.rejections = self.rejections.saturating_add(1);
-                self.paused = Some((error.clone(), Instant::now() + pause(self.rejections)));
+    fn reject(&mut self, target: &str, error: &ProxyError) {
+        let now = Instant::now();
+        let after = |rejections| Pause { error: error.clone(), end: now + pause(rejections) };
+        let was_accepted = self.accepted.remove(target);
+        let first = self.first_rejected.get_or_insert_with(|| target.to_owned());
+        if first != target || self.shared.is_some() {
+            // The count lacks this rejection, so that two targets start with the short pause too.
+            self.shared = Some(after(self.rejections));
+            if was_accepted {
+                self.accepted.clear();
             }
-            Err(_) => {}
+        }
+        self.is_confirmed = false;
+        self.rejections = self.rejections.saturating_add(1);
+        let own = self.targets.get(target).map_or(1, |(count, _)| count.saturating_add(1));
+        self.targets.insert(target.to_owned(), (own, after(own)));
+        // Peers choose the targets, so forget those that are no longer dialed.
+        self.targets.retain(|_, (_, own)| now < own.end + pause(u32::MAX));
+    }
+
+    fn resume(&mut self) {
+        let now = Instant::now();
+        if self.rejections >= MAX_QUICK_REJECTIONS
+            && self.resumed_at.is_some_and(|at| now < at + pause(self.rejections))
+        {
+            return;
+        }
+        let pauses = self.targets.values_mut().map(|(_, own)| own).chain(&mut self.shared);
+        for current in pauses.filter(|it| now < it.end) {
+            current.end = now;
+            self.resumed_at = Some(now);
         }
     }
 }
@@ -71,31 +127,26 @@ impl PasswordGuard {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fails with the latest rejection until its pause has ended.
-    pub(crate) fn check(&self) -> Result<(), ProxyError> {
-        self.state().check()
+    /// Fails with a rejection while `target` is paused.
+    pub(crate) fn check(&self, target: &str) -> Result<(), ProxyError> {
+        self.state().check(target)
     }
 
     pub(crate) fn resume(&self) {
-        let mut state = self.state();
-        let is_limited = state.rejections >= MAX_QUICK_REJECTIONS
-            && state.resumed_at.is_some_and(|at| Instant::now() < at + pause(state.rejections));
-        if state.check().is_err() && !is_limited {
-            state.paused = None;
-            state.resumed_at = Some(Instant::now());
-        }
+        self.state().resume();
     }
 
     /// Runs a request that has the password. Until the proxy accepts one, requests take turns.
     pub(crate) async fn send(
         &self,
+        target: &str,
         request: impl Future<Output = Result<(), ProxyError>>,
     ) -> Result<(), ProxyError> {
         let is_confirmed = || self.state().is_confirmed;
         let mut request = pin!(async {
-            self.check()?;
+            self.check(target)?;
             let result = request.await;
-            self.state().record(&result);
+            self.state().record(target, &result);
             result
         });
         if !is_confirmed() {
@@ -119,8 +170,12 @@ mod tests {
 
     use super::*;
 
-    /// Returns the number of 30 concurrent requests that reach a proxy that rejects them.
     async fn count_rejections(guard: &PasswordGuard) -> u32 {
+        count_rejections_of(guard, &["a"]).await
+    }
+
+    /// Returns the number of 30 concurrent requests that reach a proxy that rejects them.
+    async fn count_rejections_of(guard: &PasswordGuard, targets: &[&str]) -> u32 {
         let rejected = || Err(ProxyError::Unauthorized { status: 407, has_credentials: true });
         let sent = Cell::new(0);
         let request = || async {
@@ -128,7 +183,8 @@ mod tests {
             yield_now().await;
             rejected()
         };
-        for result in join_all((0..30).map(|_| guard.send(request()))).await {
+        let requests = targets.iter().cycle().take(30).map(|it| guard.send(it, request()));
+        for result in join_all(requests).await {
             assert_eq!(result, rejected());
         }
         sent.get()
@@ -149,7 +205,7 @@ mod tests {
 
         // An accepted password ends the turns, and restores the first pause.
         advance(pause(3)).await;
-        guard.send(async { Ok(()) }).await.unwrap();
+        guard.send("a", async { Ok(()) }).await.unwrap();
         assert_eq!(count_rejections(&guard).await, 30);
         advance(pause(1)).await;
         assert_eq!(count_rejections(&guard).await, 1);
@@ -170,12 +226,56 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn forbidden_target_pauses_only_itself() {
+        let guard = PasswordGuard::default();
+        for rejections in 0..6 {
+            advance(pause(rejections)).await;
+            assert_eq!(count_rejections(&guard).await, 1);
+            assert_eq!(guard.check("permitted"), Ok(()));
+        }
+        guard.send("permitted", async { Ok(()) }).await.unwrap();
+        assert_eq!(count_rejections(&guard).await, 0);
+
+        // The password was accepted in between, so this is not a second target.
+        count_rejections_of(&guard, &["b"]).await;
+        assert_eq!(guard.check("permitted"), Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn second_rejected_target_pauses_all() {
+        let targets = ["a", "b", "c", "d", "e"];
+        let guard = PasswordGuard::default();
+        assert_eq!(count_rejections_of(&guard, &targets).await, 2);
+        for seconds in [20, 300, 1_800, 1_800] {
+            advance(Duration::from_secs(seconds - 1)).await;
+            assert_eq!(count_rejections_of(&guard, &targets).await, 0);
+            advance(Duration::from_secs(1)).await;
+            assert_eq!(count_rejections_of(&guard, &targets).await, 1);
+        }
+        for expected in [1, 0] {
+            guard.resume();
+            assert_eq!(count_rejections_of(&guard, &targets).await, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn accepted_targets_are_dialed_until_one_is_rejected_too() {
+        let guard = PasswordGuard::default();
+        for target in ["a", "x", "y"] {
+            guard.send(target, async { Ok(()) }).await.unwrap();
+        }
+        count_rejections_of(&guard, &["a", "b"]).await;
+        assert_eq!(["c", "x", "y"].map(|it| guard.check(it).is_ok()), [false, true, true]);
+        assert_eq!(count_rejections_of(&guard, &["x", "y"]).await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn dead_address_does_not_block_the_next() {
         let guard = PasswordGuard::default();
         tokio::select! {
             biased;
-            _ = guard.send(pending()) => unreachable!(),
-            result = timeout(MAX_TURN * 2, guard.send(async { Ok(()) })) => result.unwrap().unwrap(),
+            _ = guard.send("a", pending()) => unreachable!(),
+            result = timeout(MAX_TURN * 2, guard.send("b", async { Ok(()) })) => result.unwrap().unwrap(),
         }
     }
 }

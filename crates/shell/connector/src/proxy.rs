@@ -40,8 +40,8 @@ impl ProxyError {
             }
             Self::Unauthorized { has_credentials: true, .. } => {
                 "dialing is paused: correct the credentials in HTTPS_PROXY (Basic authentication \
-                 only), or repair the account and run consul peering retry (after 4 failures, once \
-                 in 30 minutes)"
+                 only), or repair the account or allow it the address, and run consul peering \
+                 retry (after 4 failures, once in 30 minutes)"
             }
             Self::Refused { status: 500 | 502..=504 } | Self::NoResponse(_) => {
                 "check that the proxy can reach the address"
