@@ -17,6 +17,7 @@ mod opaque;
 mod proxy_ref;
 
 mod endpoints;
+mod keepalive;
 
 mod builder;
 mod chain;

@@ -43,6 +43,7 @@ fn add_clusters(plan: &mut Plan, scratch: &Scratch, ca: &TestCa) {
     let local = Cluster {
         discovery: Discovery::Query(EndpointsQuery::Servers),
         protocol: Protocol::Grpc,
+        has_http2_keepalive: true,
         connect_timeout: Duration::from_millis(1500),
         limits: from_value(limits).unwrap(),
         passive_health_check: from_value(check).unwrap(),

@@ -48,6 +48,9 @@ pub struct Cluster {
     /// A site may ask for it, because its HTTP proxy may end a connection cleanly at any point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requires_close_notify: bool,
+    /// Makes Envoy ping its HTTP/2 connections. Set only if they end at an HTTP proxy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_http2_keepalive: bool,
 }
 
 /// The way in which a cluster's connections leave the proxy. Envoy gets only `Direct`.
@@ -128,6 +131,7 @@ impl Cluster {
             preferred_locality: None,
             is_last_resort: false,
             requires_close_notify: false,
+            has_http2_keepalive: false,
             transport: Transport::Direct,
         }
     }

@@ -16,7 +16,7 @@ use model::{
 };
 use state::{Reader, query::is_allowed};
 
-use super::opaque;
+use super::{keepalive, opaque};
 use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
@@ -36,6 +36,8 @@ pub(super) struct Builder<'r> {
     pub(super) is_built_in_sidecar: bool,
     /// `require_close_notify`, for a site's clusters of imported services.
     pub(super) requires_close_notify: bool,
+    /// `envoy_http2_keepalive`. Never set for the built-in proxy.
+    allows_keepalive: bool,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
     /// `max_request_headers_kb`, for every HTTP filter chain without a limit of its own.
@@ -79,6 +81,7 @@ impl<'r> Builder<'r> {
             is_built_in,
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
             requires_close_notify: false,
+            allows_keepalive: false,
             tracing_json: None,
             max_request_headers_kb: None,
             trusted_hops: None,
@@ -103,6 +106,8 @@ impl<'r> Builder<'r> {
         if self.requires_close_notify && !self.is_built_in {
             self.warn("require_close_notify has no effect: use the built-in proxy".to_owned());
         }
+        self.allows_keepalive =
+            !self.is_built_in && self.read_flag(&merged.config, "envoy_http2_keepalive", true);
         if merged.config.contains_key("xds_fetch_timeout_ms") {
             self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
         }
@@ -207,7 +212,9 @@ impl<'r> Builder<'r> {
 
     /// Adds a cluster and returns its name. Consul gives one name to upstreams that reach the same
     /// target with different settings, and drops all but one. Here the later ones are numbered.
-    pub(super) fn add_cluster(&mut self, name: &str, cluster: Cluster) -> Str {
+    pub(super) fn add_cluster(&mut self, name: &str, mut cluster: Cluster) -> Str {
+        cluster.has_http2_keepalive =
+            self.allows_keepalive && keepalive::may_ping(self.reader, &cluster);
         let mut unique = Str::from(name);
         let mut number = 1;
         while self.plan.clusters.get(&unique).is_some_and(|other| *other != cluster) {

@@ -312,3 +312,46 @@ fn peer_without_an_export_does_not_pass_for_another_with_the_same_ca() {
     assert_eq!(names, ["dc1", "east", "split", "west"]);
     assert!(trust.callers("spiffe://home.consul/ns/default/dc/split/svc/web").is_err());
 }
+
+fn pinged(cluster: &Cluster) -> Vec<String> {
+    let clusters = plan(cluster).clusters.into_values();
+    clusters.filter(|it| it.has_http2_keepalive).map(|it| it.description.to_string()).collect()
+}
+
+#[test]
+fn envoy_pings_a_local_service_only_if_all_instances_are_http_proxies() {
+    let mut cluster =
+        with_upstream(json!({"DestinationName": "db", "Config": {"protocol": "grpc"}}));
+    assert!(pinged(&cluster).is_empty(), "only the caller declares gRPC");
+    set_global_protocol(&mut cluster, "grpc");
+    let mut tcp = sidecar("db", 2);
+    tcp["Proxy"]["Config"] = json!({"protocol": "tcp"});
+    let native = json!({"ID": "db", "Service": "db", "Port": 4, "Connect": {"Native": true}});
+    for instance in [tcp, native] {
+        register_db(&mut cluster, 2, "passing");
+        assert_eq!(pinged(&cluster), ["db"]);
+        cluster.register("node-2", &instance, "passing");
+        assert!(pinged(&cluster).is_empty(), "{instance}");
+    }
+
+    let mut disabled = with_proxy(json!({
+        "Config": {"envoy_http2_keepalive": false},
+        "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}],
+    }));
+    set_global_protocol(&mut disabled, "grpc");
+    assert!(pinged(&disabled).is_empty());
+}
+
+#[test]
+fn envoy_pings_a_failover_target_only_if_its_peer_declares_http() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db"}));
+    set_global_protocol(&mut cluster, "grpc");
+    let epoch = cluster.add_peer("east", "east.consul");
+    cluster.write_config_entry(&json!({
+        "Kind": "service-resolver", "Name": "db", "Failover": {"*": {"Targets": [{"Peer": "east"}]}},
+    }));
+    import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);
+    assert_eq!(pinged(&cluster), ["db"]);
+    import(&mut cluster, epoch, &[imported_db("grpc", "passing")]);
+    assert_eq!(pinged(&cluster), ["db", "db at peer east"]);
+}

@@ -41,6 +41,10 @@ const KEEPALIVE: proto::TcpKeepalive = proto::TcpKeepalive {
     keepalive_interval: Some(10),
     keepalive_probes: Some(6),
 };
+const PING_INTERVAL: Duration = Duration::from_secs(15);
+/// Time without a reply to a ping after which Envoy ends all calls of an HTTP/2 connection. On a
+/// slow link, the ping waits behind their data.
+const PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Renders a cluster and, if it uses EDS, its endpoints.
 pub(super) fn render(
@@ -68,7 +72,7 @@ pub(super) fn render(
         }
     }
     message.circuit_breakers = cluster.limits.as_ref().map(circuit_breakers);
-    if let Some(options) = http_options(name, cluster.protocol) {
+    if let Some(options) = http_options(name, cluster) {
         message.typed_extension_protocol_options.insert(HTTP_OPTIONS.into(), options);
     }
     let mut children = Vec::new();
@@ -245,14 +249,18 @@ fn lb_endpoint(endpoint: &Endpoint) -> LbEndpoint {
 }
 
 /// As in Consul, the application is called in the caller's HTTP version, so that WebSockets work.
-fn http_options(name: &str, protocol: Protocol) -> Option<Any> {
-    if !matches!(protocol, Protocol::Http2 | Protocol::Grpc) {
+fn http_options(name: &str, cluster: &Cluster) -> Option<Any> {
+    if !matches!(cluster.protocol, Protocol::Http2 | Protocol::Grpc) {
         return None;
     }
     let follows_caller = name == LOCAL_APP;
+    let connection_keepalive = cluster.has_http2_keepalive.then(|| proto::KeepaliveSettings {
+        interval: Some(proto::duration(PING_INTERVAL)),
+        timeout: Some(proto::duration(PING_TIMEOUT)),
+    });
     let versions = Some(HttpVersions {
         http_protocol_options: follows_caller.then_some(Empty {}),
-        http2_protocol_options: Some(Empty {}),
+        http2_protocol_options: Some(proto::Http2ProtocolOptions { connection_keepalive }),
     });
     let options = UpstreamHttpOptions {
         explicit_http_config: versions.filter(|_| !follows_caller),
