@@ -103,13 +103,13 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "connect run",
         "CM",
-        "port address check-path protocol upstream replace log-level dry-run format",
+        "port address check-path no-check protocol upstream replace log-level dry-run format",
     ),
     (
         "connect install",
         "CM",
         "port address check-path protocol upstream remove-upstream join-token foreground replace \
-         log-level dry-run format",
+         no-check log-level dry-run format",
     ),
     ("connect list", "", "foreground format"),
     ("connect uninstall", "CM", "foreground dry-run format"),

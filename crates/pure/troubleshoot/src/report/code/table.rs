@@ -459,6 +459,7 @@ macro_rules! table {
             SetupServiceDeleted "setup.service-deleted" Warning, Node/Faults, "`cluster leave` deletes a registration that no printed command recreates in full.", "After the next join, register it as before. For the host's mesh gateway, repeat `-gateway`.";
             SetupPeersLost "setup.peers-lost" Warning, Node/Faults, "`cluster leave -force` on the last server deletes the peerings without telling the peers.", "Restore a backup, or run `consul peering delete` in each peer.";
             SetupUpstreamAbsent "setup.upstream-absent" Warning, Node/Faults, "`-remove-upstream` names no upstream of the service. An earlier run may have removed it.", "Check the name.";
+            SetupCheckHarmful "setup.check-harmful" Warning, Node/Faults, "The health check connects to port 3306. MySQL and MariaDB block a host, other than loopback, that keeps connecting without logging in.", "Repeat `consul connect install` or `run` with `-no-check` and `-replace`.";
             SetupGateway "setup.gateway" Warning, Node/Faults, "There is a problem with the host's mesh gateway. For example, one is still registered, but the command no longer starts it.", "Repeat `consul cluster init` or `join` with `-gateway`, or deregister the gateway.";
             SetupRestored "setup.restored" Ok, Node/Faults, "The cluster has the data of the backup.";
             SetupBackupEmpty "setup.backup-empty" Warning, Node/Faults, "The backup has no keys, services, config entries or peerings.", "Check that it is the right backup.";

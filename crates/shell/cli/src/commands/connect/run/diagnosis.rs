@@ -38,6 +38,10 @@ pub(super) async fn diagnose(
             let summary = format!("the sidecar of {name} is healthy; without -port, it only calls");
             Finding::new(Code::Application, summary)
         }
+        None if ports.omits_check => {
+            let summary = format!("the sidecar of {name} is healthy; {name} itself is not checked");
+            Finding::new(Code::Application, summary)
+        }
         None => Finding::new(Code::Application, format!("{name} and its sidecar are healthy")),
         Some(check) => {
             let summary = format!("{name} gets no calls until the check {:?} passes", check.name);

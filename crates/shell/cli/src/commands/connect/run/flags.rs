@@ -19,6 +19,7 @@ pub(super) struct ServiceFlags {
     port: Option<u64>,
     address: Option<String>,
     check_path: Option<String>,
+    no_check: Option<bool>,
     pub(super) protocol: Option<String>,
     upstreams: Vec<String>,
     pub(super) replace: bool,
@@ -48,6 +49,13 @@ impl ServiceFlags {
             "path",
             "Check the application's health with HTTP requests for this path. If it is empty, \
              which is the default, the check only connects.",
+        );
+        set.optional_switch(
+            &mut self.no_check,
+            "no-check",
+            "Register no health check of the application, which then gets calls even while it is \
+             down. Use it for MySQL and MariaDB, which block a host that keeps connecting without \
+             logging in.",
         );
         set.optional_string(
             &mut self.protocol,
@@ -84,7 +92,8 @@ impl ServiceFlags {
             return Err(Failure::new("Invalid -protocol; use tcp, http, http2 or grpc"));
         }
         let Self { port, address, check_path, upstreams, .. } = self;
-        Change::parse(*port, address.as_deref(), check_path.as_deref(), upstreams)
+        Change::parse(*port, address.as_deref(), check_path.as_deref(), upstreams)?
+            .omitting_check(self.no_check)
     }
 
     pub(super) fn log_level(&self) -> &str {

@@ -23,9 +23,11 @@ const LOOPBACK: &str = "127.0.0.1";
 /// besides its [`Ports`].
 const ORIGIN_KEY: &str = "registered-by";
 const ORIGIN: &str = "connect-run";
-/// Keys of the service metadata that record `-address` and `-check-path` for a repeated command.
+/// Keys of the service metadata that record the flags of the application for a repeated command.
 const ADDRESS_KEY: &str = "application-address";
 const CHECK_PATH_KEY: &str = "check-path";
+const NO_CHECK_KEY: &str = "no-check";
+const MYSQL_PORT: u16 = 3306;
 
 pub(super) fn sidecar_id(name: &str) -> String {
     format!("{name}{SIDECAR_SUFFIX}")
@@ -111,6 +113,7 @@ pub(super) struct Change {
     port: Option<u16>,
     address: Option<String>,
     check_path: Option<String>,
+    omits_check: Option<bool>,
     upstreams: BTreeSet<Upstream>,
     /// Destinations of the upstreams to remove.
     removed: Vec<String>,
@@ -145,11 +148,20 @@ impl Change {
             port,
             address,
             check_path: check_path.map(str::to_owned),
+            omits_check: check_path.map(|_| false),
             upstreams: upstreams.collect::<Result<_, _>>()?,
             removed: Vec::new(),
         };
         change.apply_to(Ports::default())?;
         Ok(change)
+    }
+
+    /// Applies `-no-check`. It and `-check-path` each replace the other's registered value.
+    pub(super) fn omitting_check(mut self, flag: Option<bool>) -> Result<Self, Failure> {
+        if flag == Some(true) && self.check_path.replace(String::new()).is_some() {
+            return Err(Failure::new("-no-check contradicts -check-path; omit one of them"));
+        }
+        Ok(Self { omits_check: flag.or(self.omits_check), ..self })
     }
 
     pub(super) fn removing(self, destinations: &[String]) -> Self {
@@ -161,6 +173,7 @@ impl Change {
         ports.application = self.port.unwrap_or(ports.application);
         ports.address = self.address.clone().unwrap_or(ports.address);
         ports.check_path = self.check_path.clone().unwrap_or(ports.check_path);
+        ports.omits_check = self.omits_check.unwrap_or(ports.omits_check);
         let replaced: Vec<String> = self.upstreams.iter().map(Upstream::destination).collect();
         ports.upstreams.retain(|upstream| {
             let destination = upstream.destination();
@@ -187,6 +200,7 @@ pub(super) struct Ports {
     address: String,
     /// Empty if the health check only connects.
     check_path: String,
+    pub(super) omits_check: bool,
     pub(super) upstreams: BTreeSet<Upstream>,
 }
 
@@ -208,7 +222,21 @@ impl Ports {
         ];
         let upstreams = self.upstreams.iter().filter_map(|it| Some(("upstream", it.flag()?)));
         let flags = own.into_iter().filter(|(_, value)| !value.is_empty()).chain(upstreams);
-        flags.map(|(flag, value)| format!(" -{flag} {}", quoted(&value))).collect()
+        let flags = flags.map(|(flag, value)| format!(" -{flag} {}", quoted(&value)));
+        flags.chain(self.omits_check.then(|| " -no-check".to_owned())).collect()
+    }
+
+    /// Warns of a check on MySQL's port. That includes loopback, which MySQL exempts, because a
+    /// container's published port receives the check from another address.
+    fn check_warning(&self, name: &str) -> Option<Finding> {
+        (self.application == MYSQL_PORT && !self.omits_check).then(|| {
+            let summary = format!(
+                "if {name} is MySQL or MariaDB in a container or at another address than \
+                 {LOOPBACK}, it blocks this host after 100 health checks (max_connect_errors)"
+            );
+            Finding::new(Code::SetupCheckHarmful, summary)
+                .fix("Repeat the command with -no-check and -replace.")
+        })
     }
 
     pub(super) fn registered(service: &Value, sidecar: &Value) -> serde_json::Result<Self> {
@@ -223,6 +251,7 @@ impl Ports {
             application,
             address: meta(ADDRESS_KEY),
             check_path: meta(CHECK_PATH_KEY),
+            omits_check: meta(NO_CHECK_KEY) == "true",
             upstreams: upstreams.into_iter().collect(),
         })
     }
@@ -233,7 +262,9 @@ impl Ports {
         let mut sidecar = json!({"Port": sidecar_port, "Proxy": {"Upstreams": self.upstreams}});
         let mut body =
             json!({"Name": name, "Port": self.application, "Meta": {ORIGIN_KEY: ORIGIN}});
-        if self.application != 0 {
+        if self.omits_check {
+            body["Meta"][NO_CHECK_KEY] = json!("true");
+        } else if self.application != 0 {
             body["Check"] = json!({"Name": format!("{name} listening"), "Interval": "2s"});
             if self.check_path.is_empty() {
                 body["Check"]["TCP"] = json!(self.target());
@@ -290,6 +321,9 @@ impl fmt::Display for Ports {
         if !self.check_path.is_empty() {
             write!(f, ", check {}", self.check_path)?;
         }
+        if self.omits_check {
+            f.write_str(", no check")?;
+        }
         self.upstreams.iter().try_for_each(|upstream| {
             write!(f, ", upstream {} at {}", upstream.destination(), upstream.address())
         })
@@ -328,6 +362,9 @@ impl Request<'_> {
             return Err(Failure::new(
                 "-address and -check-path describe an application; add -port",
             ));
+        }
+        if ports.application == 0 && ports.omits_check {
+            return Err(Failure::new("-no-check describes an application; add -port"));
         }
         if !is_same && ports == Ports::default() {
             let cause =
@@ -377,6 +414,9 @@ impl Request<'_> {
                 )));
             }
         }
+        if let Some(warning) = ports.check_warning(name) {
+            outcome.finding(warning);
+        }
         // Register again even if nothing changed, because the agent syncs a service with the token
         // that registered it, which may have been replaced since. Skip that if an operator has
         // edited the registration, whose added settings would be lost.
@@ -405,7 +445,9 @@ pub(super) async fn node_without_port(client: &Client, name: &str) -> Option<Str
 
 /// Returns `true` if this command registered `instance`, and no operator has added a setting.
 pub(super) fn is_unedited(instance: &Value) -> bool {
-    let is_own = |key: &String| [ORIGIN_KEY, ADDRESS_KEY, CHECK_PATH_KEY].contains(&key.as_str());
+    let is_own = |key: &String| {
+        [ORIGIN_KEY, ADDRESS_KEY, CHECK_PATH_KEY, NO_CHECK_KEY].contains(&key.as_str())
+    };
     instance["Meta"][ORIGIN_KEY] == ORIGIN
         && instance["Meta"].as_object().is_some_and(|meta| meta.keys().all(is_own))
         && instance["Weights"] == json!({"Passing": 1, "Warning": 1})
@@ -448,6 +490,29 @@ mod tests {
             "port 80, check /up, upstream b at 127.0.0.1:4, upstream peer:p/b at 127.0.0.1:3"
         );
         assert!(change(None, None, &["c:1"]).apply_to(ports).is_err(), "the port is in use");
+    }
+
+    #[test]
+    fn omitted_check_stays_omitted_until_a_flag_restores_it() {
+        let change = |path, flag| Change::parse(Some(3306), None, path, &[])?.omitting_check(flag);
+        assert!(change(Some("/up"), Some(true)).is_err());
+        let mut ports = Ports::default();
+        for (path, flag, expected) in [
+            (Some("/up"), None, " -check-path /up"),
+            (None, Some(true), " -no-check"),
+            (None, None, " -no-check"),
+            (None, Some(false), ""),
+            (None, Some(true), " -no-check"),
+            (Some(""), None, ""),
+        ] {
+            let body = change(path, flag).unwrap().apply_to(ports).unwrap().definition("db", 0);
+            ports = Ports::registered(&body, &Value::Null).unwrap();
+            assert_eq!(ports.flags(), format!(" -port 3306{expected}"));
+            let has_check = expected != " -no-check";
+            assert_eq!(body["Check"].is_object(), has_check);
+            assert_eq!(ports.check_warning("db").is_some(), has_check);
+        }
+        assert!(Ports { application: 5432, ..ports }.check_warning("db").is_none());
     }
 
     #[test]
