@@ -11,7 +11,7 @@ use std::{
 
 use mesh::{
     BindAddress, builtin,
-    plan::{self, ChainMatch, Direction, Identity, Leaf, Plan, Update},
+    plan::{self, ChainMatch, Direction, Identity, Leaf, Plan, ProxyKind, Update},
 };
 use model::Str;
 use pki::ServiceIdentity;
@@ -35,7 +35,16 @@ pub(crate) struct Configuration {
     leaves: Leaves,
     listeners: BTreeMap<BindAddress, ListenerState>,
     tunnels: TunnelPlan,
-    is_accepting: bool,
+    open_ports: OpenPorts,
+}
+
+/// The listeners that accept connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OpenPorts {
+    /// All listeners, and tunnels.
+    All,
+    Upstreams,
+    None,
 }
 
 #[derive(Debug)]
@@ -60,7 +69,7 @@ impl Configuration {
             slots: Slots::new(),
             leaves: Leaves::new(),
             listeners: BTreeMap::new(),
-            is_accepting: true,
+            open_ports: OpenPorts::All,
         }
     }
 
@@ -99,12 +108,23 @@ impl Configuration {
         self.server.connections.counters.count_update();
     }
 
-    /// Opens or closes all ports and tunnels. Established connections stay open.
-    pub(crate) async fn set_accepting(&mut self, is_accepting: bool) {
-        self.is_accepting = is_accepting;
-        self.tunnels.peerings().for_each(|peering| peering.set_accepting(is_accepting));
+    /// Returns `true` for a sidecar through which its application makes calls.
+    pub(crate) fn has_upstreams(&self) -> bool {
+        self.plan.as_ref().is_some_and(|plan| plan.kind == ProxyKind::Sidecar)
+            && self.listeners.values().any(|state| state.direction == Direction::Outbound)
+    }
+
+    /// Opens or closes ports and tunnels. Established connections stay open.
+    pub(crate) async fn set_open_ports(&mut self, ports: OpenPorts) {
+        self.open_ports = ports;
+        self.tunnels.peerings().for_each(|peering| peering.set_accepting(ports == OpenPorts::All));
         for (address, state) in &mut self.listeners {
-            if !(is_accepting && state.is_usable) {
+            let is_open = match ports {
+                OpenPorts::All => true,
+                OpenPorts::Upstreams => state.direction == Direction::Outbound,
+                OpenPorts::None => false,
+            };
+            if !(is_open && state.is_usable) {
                 state.close().await;
             } else if state.accept_loop.is_none() {
                 state.listen(address, &self.server);
@@ -170,7 +190,7 @@ impl Configuration {
             clusters: clusters.collect(),
             warnings,
         });
-        self.set_accepting(self.is_accepting).await;
+        self.set_open_ports(self.open_ports).await;
     }
 
     async fn update_listeners(&mut self, plan: &Plan, warnings: &mut Vec<String>) {

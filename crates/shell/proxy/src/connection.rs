@@ -45,7 +45,11 @@ pub(crate) struct ConnectionContext {
     pub(crate) limits: Limits,
     /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
+    /// Tracks the accepted connections, which are a part of `tasks`.
+    pub(crate) accepted: TaskTracker,
     /// Cancellation token that fires when shutdown begins.
+    pub(crate) stopping: CancellationToken,
+    /// Cancellation token that ends the background tasks, once no accepted connection needs them.
     pub(crate) draining: CancellationToken,
     /// Cancellation token that terminates all remaining connections.
     pub(crate) force_close: CancellationToken,
@@ -68,6 +72,11 @@ pub(crate) async fn poll_when_woken<T>(future: impl Future<Output = T>) -> T {
 }
 
 impl ConnectionContext {
+    /// Spawns the task of an accepted connection.
+    pub(crate) fn spawn_accepted(&self, serving: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.accepted.track_future(serving));
+    }
+
     /// Waits until the drain timeout of a shutdown or a suspension has expired.
     pub(crate) async fn drain_expired(&self) {
         tokio::select! {

@@ -45,7 +45,7 @@ use hyper_util::{rt::TokioIo, server::conn::auto};
 use mesh::request::{MAX_HEAD_BYTES, Opening};
 use model::mesh::traffic::Reason;
 use rustls::pki_types::CertificateDer;
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 
 use self::{
     backlog::{STREAM_WINDOW, Sweeper, WINDOW_MARGIN},
@@ -142,7 +142,9 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         .initial_connection_window_size(CONNECTION_WINDOW + WINDOW_MARGIN);
     let handler = Arc::clone(session);
     let origin = Origin::new(&stream, &session.chain, &session.client.uri);
+    let requested = &Notify::new();
     let service = service_fn(move |request| {
+        requested.notify_one();
         let session = Arc::clone(&handler);
         let record = logged::begin(&session.connections.access_log, &origin, &request);
         async move { Ok::<_, Infallible>(session.respond(request, record).await) }
@@ -157,7 +159,7 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         biased;
         result = connection.as_mut() => return log_end(session, result),
         () = revoked.as_mut() => return,
-        () = poll_when_woken(wait_for_closing(session)) => {}
+        () = poll_when_woken(wait_for_closing(session, requested)) => {}
     }
     connection.as_mut().graceful_shutdown();
     // A client that stalls in a request's head, or ignores GOAWAY, would keep the connection open.
@@ -170,9 +172,17 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
 }
 
 /// Waits until the connection should accept no further request.
-async fn wait_for_closing(session: &Session) {
+async fn wait_for_closing(session: &Session, requested: &Notify) {
+    let leaving = async {
+        session.connections.stopping.cancelled().await;
+        // Clients do not repeat the first request of a connection, so wait for it.
+        tokio::select! {
+            () = requested.notified() => {}
+            () = sleep(DRAIN_IDLE_TIME) => {}
+        }
+    };
     tokio::select! {
-        () = session.connections.draining.cancelled() => {}
+        () = leaving => {}
         () = session.closing.notified() => {}
         () = session.activity.wait_until_idle_for(IDLE_TIMEOUT) => return,
     }

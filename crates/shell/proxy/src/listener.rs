@@ -18,8 +18,11 @@ use crate::{
     unix_listener::UnixSocketListener,
 };
 
-/// Delay before retrying when the address is in use or file descriptors are exhausted.
+/// Delay before retrying when an address cannot be bound or file descriptors are exhausted.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Delay before retrying a port that is in use. A stopping proxy may hold it, and calls are refused
+/// from its exit until the next attempt.
+const PORT_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Listen backlog. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: u32 = i32::MAX.cast_unsigned();
 
@@ -115,6 +118,7 @@ impl Port {
     {
         let Self { address, description, stats } = self;
         loop {
+            let mut delay = RETRY_DELAY;
             let text = match attempt().await {
                 Ok(listener) => {
                     *stats.bind_error.lock() = None;
@@ -123,6 +127,11 @@ impl Port {
                     return listener;
                 }
                 Err(error) => {
+                    if error.kind() == io::ErrorKind::AddrInUse
+                        && matches!(address, BindAddress::Tcp(_))
+                    {
+                        delay = PORT_RETRY_DELAY;
+                    }
                     format!(
                         "failed to listen for {description} on {address}: {error}; trying again"
                     )
@@ -131,7 +140,7 @@ impl Port {
             if stats.bind_error.lock().replace(text.clone()).as_ref() != Some(&text) {
                 tracing::warn!("{text}");
             }
-            sleep(RETRY_DELAY).await;
+            sleep(delay).await;
         }
     }
 }

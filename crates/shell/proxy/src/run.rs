@@ -1,21 +1,37 @@
 //! The proxy's main loop: applies updates, follows the suspension flag and drains on shutdown.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use connector::forward::ProxySettings;
-use futures_util::future::BoxFuture;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, select},
+};
 use mesh::plan::Update;
 use tokio::{
     sync::{mpsc, watch},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    access_log::AccessLog, authorizer::Authority, configuration::Configuration,
-    connection::ConnectionContext, limits::Limits, serve::Server, stats::Counters,
+    access_log::AccessLog,
+    authorizer::Authority,
+    configuration::{Configuration, OpenPorts},
+    connection::ConnectionContext,
+    limits::Limits,
+    serve::Server,
+    stats::Counters,
     suspension::Suspension,
 };
+
+/// Time that a sidecar's last calls get after its upstream ports have closed. It is short, because
+/// the application's new calls are refused until the next process starts.
+const LAST_CALLS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A configured proxy, started with [`Proxy::run`].
 #[derive(Debug)]
@@ -66,8 +82,9 @@ impl Proxy {
         Arc::clone(&self.counters)
     }
 
-    /// Runs until `stop` is cancelled, then stops accepting and gives open connections
-    /// [`Limits::drain_timeout`] to finish. All sockets are closed on return.
+    /// Runs until `stop` is cancelled, then gives open connections [`Limits::drain_timeout`] to
+    /// finish. Only a sidecar's upstream ports stay open meanwhile, because its application has no
+    /// other proxy. All sockets are closed on return.
     // A future's code is generated in the crate that polls or boxes it. The box keeps the data path
     // out of the caller's crate, which may be optimized for size.
     #[inline(never)]
@@ -78,15 +95,10 @@ impl Proxy {
     }
 
     async fn run_until(self, stop: CancellationToken, access_log: Arc<AccessLog>) {
-        let Self {
-            mut updates,
-            authority,
-            limits,
-            counters,
-            suspension: mut requested,
-            forward_proxy,
-        } = self;
+        let Self { updates, authority, limits, counters, suspension: requested, forward_proxy } =
+            self;
         let tasks = TaskTracker::new();
+        let accepted = TaskTracker::new();
         let force_close = CancellationToken::new();
         // The guard terminates all connections if this future is dropped before it completes.
         let _force_close_guard = force_close.clone().drop_guard();
@@ -96,6 +108,8 @@ impl Proxy {
             counters: Arc::clone(&counters),
             limits,
             tasks: tasks.clone(),
+            accepted: accepted.clone(),
+            stopping: stop.clone(),
             draining: draining.clone(),
             force_close: force_close.clone(),
             suspension: Suspension(suspended.subscribe()),
@@ -105,38 +119,78 @@ impl Proxy {
             access_log,
             forward_proxy,
         };
-        let mut configuration = Configuration::new(Server::new(authority, connections));
+        let configuration = Configuration::new(Server::new(authority, connections));
+        let ports = OpenPorts::All;
+        let mut main = MainLoop { configuration, updates, requested, suspended, counters, ports };
+        main.run_until(stop.cancelled()).await;
+
+        let keeps_upstreams = main.configuration.has_upstreams();
+        let expired = sleep(limits.drain_timeout).shared();
+        main.set_ports(if keeps_upstreams { OpenPorts::Upstreams } else { OpenPorts::None }).await;
+        accepted.close();
+        main.run_until(select(pin!(accepted.wait()), expired.clone())).await;
+
+        main.set_ports(OpenPorts::None).await;
+        draining.cancel();
+        tasks.close();
+        if keeps_upstreams {
+            let _ = timeout(LAST_CALLS_TIMEOUT, tasks.wait()).await;
+        } else {
+            // Tunnels may still be delivering the data of connections that have ended.
+            main.run_until(select(pin!(tasks.wait()), expired)).await;
+        }
+        force_close.cancel();
+        tasks.wait().await;
+    }
+}
+
+/// The inputs of a running proxy. They also apply while it drains, so that a denial ends a
+/// connection at any time.
+struct MainLoop {
+    configuration: Configuration,
+    updates: mpsc::Receiver<Update>,
+    requested: Suspension,
+    suspended: watch::Sender<bool>,
+    counters: Arc<Counters>,
+    /// The ports that are open unless the proxy is suspended.
+    ports: OpenPorts,
+}
+
+impl MainLoop {
+    async fn run_until(&mut self, end: impl Future) {
+        let mut end = pin!(end.map(drop));
         loop {
-            let is_suspended = *suspended.borrow();
+            let is_suspended = *self.suspended.borrow();
             tokio::select! {
                 biased;
-                () = stop.cancelled() => break,
-                () = requested.wait_for_state(!is_suspended) => {
-                    if is_suspended {
-                        // Apply the queued updates before resuming, so that no caller is admitted
-                        // by outdated intentions.
-                        for _ in 0..updates.len() {
-                            let Ok(update) = updates.try_recv() else { break };
-                            configuration.apply(update).await;
-                        }
-                    }
-                    suspended.send_replace(!is_suspended);
-                    counters.is_suspended.store(!is_suspended, Relaxed);
-                    configuration.set_accepting(is_suspended).await;
+                () = &mut end => return,
+                () = self.requested.wait_for_state(!is_suspended) => {
+                    self.set_suspended(!is_suspended).await;
                 }
                 // If the sender is dropped, this branch is disabled and the last configuration
                 // stays in effect.
-                Some(update) = updates.recv() => configuration.apply(update).await,
+                Some(update) = self.updates.recv() => self.configuration.apply(update).await,
             }
         }
+    }
 
-        // Drain: close the ports, let open connections finish, and then reset the remaining ones.
-        configuration.set_accepting(false).await;
-        draining.cancel();
-        tasks.close();
-        if timeout(limits.drain_timeout, tasks.wait()).await.is_err() {
-            force_close.cancel();
-            tasks.wait().await;
+    async fn set_suspended(&mut self, is_suspended: bool) {
+        if !is_suspended {
+            // Apply the queued updates before resuming, so that no caller is admitted by outdated
+            // intentions.
+            for _ in 0..self.updates.len() {
+                let Ok(update) = self.updates.try_recv() else { break };
+                self.configuration.apply(update).await;
+            }
         }
+        self.suspended.send_replace(is_suspended);
+        self.counters.is_suspended.store(is_suspended, Relaxed);
+        self.set_ports(self.ports).await;
+    }
+
+    async fn set_ports(&mut self, ports: OpenPorts) {
+        self.ports = ports;
+        let is_suspended = *self.suspended.borrow();
+        self.configuration.set_open_ports(if is_suspended { OpenPorts::None } else { ports }).await;
     }
 }

@@ -125,7 +125,7 @@ impl Server {
             }
         };
         let server = Arc::clone(self);
-        self.connections.tasks.spawn(async move { server.serve(incoming, key, permit).await });
+        self.connections.spawn_accepted(async move { server.serve(incoming, key, permit).await });
     }
 
     /// Returns a function that accepts the streams of a tunnel like the connections of a listener.

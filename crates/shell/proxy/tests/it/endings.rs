@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use crate::{
-    backend::{Backend, round_trip},
+    backend::{Backend, assert_echo, round_trip},
     cluster::Cluster,
     sidecar::{Sidecar, add_upstream, allow_all_plan, connect, connect_tls, empty_plan, free_port},
     tunnel_fixture::read_all,
@@ -30,6 +30,28 @@ async fn shutdown_drains_open_connections() {
     crate::wait::poll_until("the listener is closed", refused).await;
     assert_eq!(round_trip(&mut open, "last words").await.unwrap(), "last words");
     with_timeout("proxy shutdown", db.task).await.unwrap();
+}
+
+#[tokio::test]
+async fn stopping_sidecar_serves_its_application_while_it_drains() {
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let [db_port, public, local] = [free_port().await, free_port().await, free_port().await];
+    let _db = Sidecar::start(allow_all_plan("db", &home, db_port, backend.port), home.leaf("db"));
+    let mut plan = allow_all_plan("web", &home, public, backend.port);
+    add_upstream(&mut plan, "db", "", local, &home.uri("db"), &[db_port]);
+    let limits = Limits { drain_timeout: Duration::from_secs(600), ..Limits::default() };
+    let web = Sidecar::start_with(plan, home.leaf("web"), PlanOnlyAuthority, limits);
+    drop((connect(db_port).await, connect(public).await));
+    let mut idle = connect(local).await;
+    assert_echo(&mut idle).await;
+    drop(web.stop);
+    let refused = || async { TcpStream::connect(("127.0.0.1", public)).await.err() };
+    crate::wait::poll_until("the public port is closed", refused).await;
+    let mut call = TcpStream::connect(("127.0.0.1", local)).await.unwrap();
+    assert_eq!(round_trip(&mut call, "hello").await.unwrap(), "hello");
+    drop(idle);
+    with_timeout("proxy shutdown", web.task).await.unwrap();
 }
 
 #[tokio::test]
