@@ -6,6 +6,7 @@ mod feed;
 mod follow;
 mod progress;
 mod proxy_key;
+mod retained;
 mod status;
 mod traffic;
 mod watch;
@@ -33,13 +34,13 @@ use tokio::{sync::watch::Receiver, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use troubleshoot::proxies::upstreams::Upstream;
 
-use self::{feed::Feeds, follow::Sources, status::StatusBoard};
+use self::{feed::Feeds, follow::Sources, retained::Retained, status::StatusBoard};
 use crate::{leaf_certs::LeafCertCache, registry::ProxyRegistry};
 
 pub use self::{
-    proxy_key::CatalogProxy,
+    proxy_key::{CatalogProxy, ProxySource},
     status::{Delivery, usage::PeerUsage},
-    watch::{ConfigWatch, ProxySource},
+    watch::ConfigWatch,
 };
 
 /// The source of proxy configurations. Clones share it.
@@ -52,6 +53,10 @@ pub struct ProxyConfigs {
 struct Shared {
     cluster: ClusterClient,
     feeds: Arc<Feeds>,
+    /// `None` if `acl.down_policy` grants nothing without a server.
+    retained: Option<Retained<ProxySource>>,
+    tasks: TaskTracker,
+    stopping: CancellationToken,
     statuses: Arc<StatusBoard>,
     /// The status of the proxies of other nodes. It is separate from `statuses`, because the server
     /// reports these proxies to the leader without using the agent token.
@@ -83,13 +88,18 @@ impl ProxyConfigs {
             || Arc::new(StatusBoard::new(Arc::clone(&local), tasks.clone(), stopping.clone()));
         let statuses = board();
         let catalog_statuses = board();
-        let feeds = Feeds::new(stopping, move |feed| {
-            tasks.spawn(Arc::clone(&sources).follow(feed));
+        let feed_tasks = tasks.clone();
+        let feeds = Feeds::new(stopping.clone(), move |feed| {
+            feed_tasks.spawn(Arc::clone(&sources).follow(feed));
         });
+        let denies_in_outage = startup.acl.enabled && startup.acl.down_policy == "deny";
         let shared = Shared {
             servers_deny: cluster.watch_default_denial(),
             cluster,
             feeds,
+            retained: (!denies_in_outage).then(Retained::new),
+            tasks,
+            stopping,
             statuses,
             catalog_statuses,
             is_server: startup.server,
@@ -122,7 +132,7 @@ impl ProxyConfigs {
         }
     }
 
-    /// Returns the size of the values that connected proxies watch.
+    /// Returns the size of the values that proxies watch, or that are retained for them.
     pub fn feeds_size(&self) -> metrics::CacheSize {
         self.shared.feeds.size()
     }

@@ -22,6 +22,8 @@ const SILENCE_TIMEOUT: Duration = Message::HEARTBEAT_INTERVAL.saturating_mul(6);
 const RECONNECT_BACKOFF: Backoff = Backoff::from_millis(100, 500);
 /// Retry delays while the agent responds with errors.
 const ERROR_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
+const NO_CONFIGURATION: &str = "the agent has no configuration for this proxy and token, and waits \
+    for a server or for the certificate authority; run `consul doctor`";
 
 /// A response of the agent that the proxy must react to.
 #[derive(Debug)]
@@ -85,9 +87,16 @@ impl<'c> ConfigWatch<'c> {
 
     /// Waits for the next event. Retries on all errors.
     pub(crate) async fn next(&mut self) -> Event {
+        let mut has_warned = false;
         loop {
             let error = match self.read().await {
-                Ok(Message::Heartbeat) => continue,
+                Ok(Message::Heartbeat) => {
+                    if !self.is_configured && !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!("no port is open yet: {NO_CONFIGURATION}");
+                        self.counters.set_config_error(Some(NO_CONFIGURATION.to_owned()));
+                    }
+                    continue;
+                }
                 Ok(Message::Update(update)) => {
                     (self.has_update, self.backoff) = (true, Duration::ZERO);
                     self.position.1 += 1;

@@ -89,6 +89,8 @@ struct Inbox {
     changed: Mutex<BTreeSet<FeedId>>,
     failing: Mutex<BTreeSet<FeedId>>,
     wake: Notify,
+    /// Set if the subscriber has no proxy, and only keeps its feeds for the next one.
+    is_retained: AtomicBool,
 }
 
 /// The subscriptions of one proxy. Dropping it ends them.
@@ -143,6 +145,7 @@ impl Feeds {
             sidecar.tenancy == service.tenancy
                 && sidecar.service.matches_ascii(&service.name)
                 && matches!(feed.value(), Some(Value::Plan(Ok(_))))
+                && feed.subscribers.lock().values().any(|inbox| !inbox.is_retained.load(Relaxed))
         })
     }
 
@@ -219,6 +222,10 @@ impl Subscriber {
 
     pub(super) const fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    pub(super) fn mark_retained(&self) {
+        self.inbox.is_retained.store(true, Relaxed);
     }
 
     /// Returns a fingerprint of the token.

@@ -1,4 +1,4 @@
-//! The names under which the status of proxies is recorded.
+//! The names under which proxies are watched, and their status is recorded.
 
 use std::fmt;
 
@@ -45,4 +45,15 @@ impl fmt::Display for ProxyKey {
             Self::Catalog(proxy) => write!(f, "{proxy}"),
         }
     }
+}
+
+/// The origin of a proxy's definition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProxySource {
+    /// A proxy that is registered with this agent. Only such a proxy has checks.
+    Local(ScopedId),
+    /// A proxy of another node. It has a status if this agent is a server.
+    Catalog(CatalogProxy),
+    /// A proxy that supplies its own definition.
+    Other(Box<ProxyRef>),
 }

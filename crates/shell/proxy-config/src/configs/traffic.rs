@@ -10,9 +10,8 @@ use troubleshoot::report::Finding;
 
 use super::{
     ProxyConfigs,
-    proxy_key::{CatalogProxy, ProxyKey},
+    proxy_key::{CatalogProxy, ProxyKey, ProxySource},
     status::{StatusBoard, usage::PeerUsage},
-    watch::ProxySource,
 };
 
 impl ProxyConfigs {

@@ -10,38 +10,28 @@ use mesh::{
 };
 use model::{
     Caller, Str,
-    agent::ScopedId,
     mesh::proxy_status::{ConfigState, ReportGap},
 };
 use server::{Identity, ReadOptions, RpcError};
 use tokio::{
     sync::watch::Receiver,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
     ProxyConfigs,
     assembly::Assembly,
-    proxy_key::{CatalogProxy, ProxyKey},
+    proxy_key::{ProxyKey, ProxySource},
     status::{Delivery, Reporter},
 };
 
 /// Time after which a configuration that is still incomplete is logged.
 const SLOW_ASSEMBLY: Duration = Duration::from_secs(15);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
+/// Interval at which the token of a retained configuration is checked for expiry.
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The origin of a proxy's definition.
-#[derive(Clone, Debug)]
-pub enum ProxySource {
-    /// A proxy that is registered with this agent. Only such a proxy has checks.
-    Local(ScopedId),
-    /// A proxy of another node. It has a status if this agent is a server.
-    Catalog(CatalogProxy),
-    /// A proxy that supplies its own definition.
-    Other(Box<ProxyRef>),
-}
-
-/// A watch on one proxy's configuration. Dropping it releases the feeds.
+/// A watch on one proxy's configuration. Dropping it retains or releases the feeds.
 #[derive(Debug)]
 pub struct ConfigWatch {
     configs: ProxyConfigs,
@@ -64,6 +54,8 @@ pub struct ConfigWatch {
     warn_at: Option<Instant>,
     /// Set once the configuration has been incomplete for [`SLOW_ASSEMBLY`].
     is_slow: bool,
+    /// `true` from the first update until an error.
+    is_authorized: bool,
 }
 
 impl ProxyConfigs {
@@ -103,6 +95,7 @@ impl ProxyConfigs {
             reporter,
             warn_at: None,
             is_slow: false,
+            is_authorized: false,
         }
     }
 
@@ -150,6 +143,13 @@ impl ConfigWatch {
     /// watch must then be dropped. An outage of the servers is not an error.
     pub async fn next(&mut self) -> Result<Update, StreamError> {
         let result = self.wait_for_update().await;
+        let was_authorized = std::mem::replace(&mut self.is_authorized, result.is_ok());
+        if self.is_authorized
+            && !was_authorized
+            && let Some(retained) = &self.configs.shared.retained
+        {
+            retained.release(&self.source);
+        }
         match (&mut self.reporter, &result) {
             (Some(reporter), Ok(update)) => {
                 reporter.observe(update);
@@ -221,6 +221,17 @@ impl ConfigWatch {
     pub(crate) fn record_rejection(&self, resource_type: String, message: String) {
         if let Some(reporter) = &self.reporter {
             reporter.record_rejection(resource_type, message);
+        }
+    }
+
+    /// Keeps the feeds complete until the proxy is deregistered or its token is rejected.
+    async fn follow_without_proxy(mut self) {
+        while !matches!(timeout(TOKEN_CHECK_INTERVAL, self.wait_for_update()).await, Ok(Err(_))) {
+            let identity =
+                self.configs.shared.cluster.identify(self.assembly.subscriber().caller());
+            if matches!(identity, Err(RpcError::TokenNotFound { .. })) {
+                return;
+            }
         }
     }
 
@@ -325,5 +336,35 @@ impl ConfigWatch {
             let awaited = self.assembly.awaited();
             failures::raise!(warn, Failure::Proxy, "", %proxy, "the proxy's configuration is still waiting for {awaited}; run consul doctor to check the leader and the CA");
         }
+    }
+}
+
+impl Drop for ConfigWatch {
+    fn drop(&mut self) {
+        let shared = &self.configs.shared;
+        // A proxy of another node reconnects to any server.
+        let may_return = self.is_authorized && !matches!(self.source, ProxySource::Catalog(_));
+        let Some(retained) = shared.retained.as_ref().filter(|_| may_return) else { return };
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let empty = Assembly::new(shared.feeds.subscriber(Caller::ANONYMOUS));
+        let watch = Self {
+            configs: self.configs.clone(),
+            source: self.source.clone(),
+            envoy_version: self.envoy_version.take(),
+            assembly: std::mem::replace(&mut self.assembly, empty),
+            registration: self.registration.take(),
+            config: self.config.clone(),
+            servers_deny: self.servers_deny.clone(),
+            identity: self.identity.take(),
+            reporter: None,
+            is_authorized: false,
+            ..*self
+        };
+        watch.assembly.subscriber().mark_retained();
+        let following =
+            retained.insert(self.source.clone(), Box::pin(watch.follow_without_proxy()));
+        shared
+            .tasks
+            .spawn_on(shared.stopping.clone().run_until_cancelled_owned(following), &runtime);
     }
 }
