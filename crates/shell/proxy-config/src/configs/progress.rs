@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use checks::Outcome;
 use mesh::plan::{
     Acknowledgement, Discovery, EndpointsQuery, Identity, Message, Plan, Update, UpstreamError,
 };
@@ -33,6 +34,10 @@ pub(super) struct Progress {
     acknowledged_at: Option<Instant>,
     /// Set while the agent has long been unable to read a part of the configuration.
     pub(super) is_stalled: bool,
+    /// Set from the time at which a built-in proxy's silence fails its check until it acknowledges.
+    pub(super) is_frozen: bool,
+    /// The worst problem of the configuration that was sent.
+    pub(super) reported_problem: Option<Outcome>,
     /// The number by which a built-in proxy names this stream in its acknowledgements.
     pub(super) ack_key: Option<u64>,
     /// Set once the proxy is known to be able to report its calls.
@@ -61,6 +66,8 @@ impl Progress {
             pending_since: None,
             acknowledged_at: None,
             is_stalled: false,
+            is_frozen: false,
+            reported_problem: None,
             ack_key,
             can_report: false,
             report_gap: None,
@@ -143,6 +150,7 @@ impl Progress {
         }
         self.state = if ack.error.is_some() { ConfigState::Rejected } else { ConfigState::Current };
         self.acknowledged_at = Some(now);
+        self.is_frozen = false;
         self.removals_index = ack.removals_index;
         true
     }
@@ -153,6 +161,24 @@ impl Progress {
         let times = [grace_ends_at, self.unresponsive_at(), self.drain_end.map(|(at, _)| at)];
         let tunnels_expire_at = self.tunnels.as_ref().map(|(at, _)| *at);
         times.into_iter().flatten().chain(tunnels_expire_at).filter(|at| *at > now).min()
+    }
+
+    /// Returns the time from which a built-in proxy counts as frozen. One that has never
+    /// acknowledged may be unable to, and still work.
+    pub(super) fn frozen_at(&self) -> Option<Instant> {
+        self.acknowledged_at.and_then(|_| self.unresponsive_at())
+    }
+
+    /// Returns the outcome of the proxy's check.
+    pub(super) fn problem(&self) -> Option<Outcome> {
+        if !self.is_frozen {
+            return self.reported_problem.clone();
+        }
+        Some(Outcome::critical(
+            "the proxy has stopped responding to its agent, so it may be frozen and its \
+             configuration outdated; check its log, or restart it"
+                .to_owned(),
+        ))
     }
 
     /// An xDS session has its own timeout.

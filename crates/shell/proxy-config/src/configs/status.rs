@@ -10,6 +10,8 @@
 //! problem is only a part of its status.
 
 mod changes;
+mod closed_chains;
+mod liveness;
 mod lost_listeners;
 mod retention;
 mod traffic;
@@ -23,10 +25,7 @@ use std::{
 };
 
 use checks::Outcome;
-use mesh::plan::{
-    Acknowledgement, Direction, FilterChain, Forwarding, Identity, Plan, ProxyKind, StreamError,
-    Update,
-};
+use mesh::plan::{Acknowledgement, Identity, StreamError, Update};
 use model::{
     CheckStatus, ServiceName, Str, Tenancy,
     agent::ScopedId,
@@ -41,6 +40,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use troubleshoot::proxies::upstreams::Upstream;
 
+use self::closed_chains::closed_chains;
 use super::{
     progress::Progress,
     proxy_key::{CatalogProxy, ProxyKey},
@@ -215,8 +215,12 @@ impl StatusBoard {
         let Some(record) = records.by_proxy.get_mut(&ProxyKey::Local(proxy.clone())) else {
             return false;
         };
+        let was_frozen = record.is_frozen();
         if !record.streams.values_mut().any(|stream| stream.acknowledge(&ack, Instant::now())) {
             return false;
+        }
+        if was_frozen {
+            self.publish_problem(&ProxyKey::Local(proxy.clone()), record);
         }
         record.status.last_acknowledged_at = Some(now());
         // With a second stream, another process has taken over.
@@ -322,6 +326,7 @@ impl Reporter {
             record.streams.insert(self.stream, Box::new(progress));
             record.status.stopped = false;
             self.take_over(record);
+            self.watch_liveness();
         }
         self.edit_progress(|progress| progress.observe(update, Instant::now()));
         if let Some(plan) = &update.plan {
@@ -364,7 +369,11 @@ impl Reporter {
             ))
         });
         let problems = [unsigned, self.closed.clone(), failure].into_iter().flatten();
-        let worst = problems.max_by_key(|problem| problem.status);
+        let mut worst = problems.max_by_key(|problem| problem.status);
+        self.edit_progress(|progress| {
+            progress.reported_problem = worst.take();
+            worst = progress.problem();
+        });
         self.edit(|status| self.board.set_problem(&self.proxy, status, worst));
         if std::mem::take(&mut self.may_start_listening)
             && let ProxyKey::Local(id) = &self.proxy
@@ -563,27 +572,6 @@ impl Drop for Reporter {
 fn rejection(status: &ProxyStatus, resource_type: String, message: String) -> LastRejection {
     let repeated = status.last_rejection.as_ref().filter(|last| last.message == message);
     LastRejection { at: repeated.map_or_else(now, |last| last.at), resource_type, message }
-}
-
-/// Reports the filter chains that close every connection. The problem is critical if callers can
-/// reach nothing through the proxy, so that a gateway keeps serving its other services.
-fn closed_chains(plan: &Plan) -> Option<Outcome> {
-    let is_closed = |chain: &FilterChain| matches!(chain.forwarding, Forwarding::Closed { .. });
-    let chains = || {
-        plan.all_listeners()
-            .flat_map(|listener| listener.filter_chains.iter().map(move |chain| (listener, chain)))
-    };
-    let (name, reason) = chains().find_map(|(listener, chain)| match &chain.forwarding {
-        Forwarding::Closed { reason } => Some((&listener.name, reason)),
-        _ => None,
-    })?;
-    let is_unreachable = match plan.kind {
-        ProxyKind::Sidecar => chains()
-            .any(|(listener, chain)| listener.direction == Direction::Inbound && is_closed(chain)),
-        _ => chains().all(|(_, chain)| is_closed(chain)),
-    };
-    let output = format!("listener {name} closes connections: {reason}");
-    Some(if is_unreachable { Outcome::critical(output) } else { Outcome::warning(output) })
 }
 
 #[cfg(test)]

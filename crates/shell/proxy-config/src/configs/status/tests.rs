@@ -1,5 +1,6 @@
 //! Tests of the status and the check of a proxy whose token is rejected.
 
+use mesh::plan::Plan;
 use model::{Node, mesh::proxy_status::WithdrawnProxy};
 
 use super::*;
@@ -290,4 +291,57 @@ async fn flows_of_all_proxies_are_bounded_and_only_the_largest_windows_shrink() 
     let bytes: usize = board.records.lock().by_proxy.values().map(|it| it.calls.bytes()).sum();
     assert!(bytes <= retention::MAX_FLOW_BYTES, "{bytes}");
     assert_eq!([0, 1].map(|it| board.traffic(&key(it)).unwrap().is_truncated), [false, true]);
+}
+
+fn empty_board() -> Arc<StatusBoard> {
+    let registry = Arc::new(OneProxy::default());
+    Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()))
+}
+
+fn acknowledge(board: &StatusBoard, stream: u64) -> bool {
+    board.acknowledge(&id(), Acknowledgement { stream, updates: 1, ..Acknowledgement::default() })
+}
+
+fn configured(board: &Arc<StatusBoard>, number: u64) -> Reporter {
+    let mut stream = reconnect(board, number, "own");
+    stream.ack_key = Some(number);
+    stream.observe(&Update::default());
+    stream.report(Delivery::Applied);
+    stream
+}
+
+async fn is_critical_after(board: &StatusBoard, seconds: u64) -> bool {
+    let _ = tokio::time::timeout(Duration::from_secs(seconds), std::future::pending::<()>()).await;
+    board.get(&id()).problem_is_critical
+}
+
+#[tokio::test(start_paused = true)]
+async fn frozen_proxy_fails_its_check_until_it_acknowledges() {
+    let board = empty_board();
+    let mut stream = configured(&board, 1);
+    assert!(acknowledge(&board, 1));
+    assert!(!is_critical_after(&board, 29).await);
+    assert!(is_critical_after(&board, 3).await);
+    stream.report(Delivery::Applied);
+    assert!(is_critical_after(&board, 0).await, "sending a plan proves nothing");
+    assert!(acknowledge(&board, 1));
+    assert!(!is_critical_after(&board, 0).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn silence_with_another_explanation_does_not_fail_the_check() {
+    let board = empty_board();
+    let mut stream = configured(&board, 1);
+    assert!(!is_critical_after(&board, 99).await, "it has never acknowledged");
+    assert!(acknowledge(&board, 1));
+    for _ in 0..20 {
+        assert!(board.record_traffic(&ProxyKey::Local(id()), Some(1), Default::default()));
+        assert!(!is_critical_after(&board, 3).await, "it reports calls");
+    }
+    tokio::time::advance(Duration::from_secs(99)).await;
+    assert!(!is_critical_after(&board, 15).await, "the agent was paused");
+    stream.set_stalled(true);
+    assert!(!is_critical_after(&board, 99).await, "no server responds");
+    stream.set_stalled(false);
+    assert!(is_critical_after(&board, 23).await);
 }

@@ -17,7 +17,7 @@ use crate::configs::proxy_key::ProxyKey;
 
 /// Time without a report after which a built-in proxy counts as not reporting. A working one sends
 /// reports even while it is idle.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(9);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Returns `true` for the failures of an upstream or a backend that has since been corrected or
 /// removed. No later call can show that repair, because none goes to that destination.
