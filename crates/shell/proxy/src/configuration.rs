@@ -114,10 +114,15 @@ impl Configuration {
             && self.listeners.values().any(|state| state.direction == Direction::Outbound)
     }
 
+    pub(crate) fn request_new_tunnels(&self) {
+        self.tunnels.peerings().for_each(|peering| peering.request_new_tunnels());
+    }
+
     /// Opens or closes ports and tunnels. Established connections stay open.
     pub(crate) async fn set_open_ports(&mut self, ports: OpenPorts) {
         self.open_ports = ports;
         self.tunnels.peerings().for_each(|peering| peering.set_accepting(ports == OpenPorts::All));
+        let to_sites = self.plan.as_ref().and_then(|plan| plan.tunnels.as_ref()?.listener.as_ref());
         for (address, state) in &mut self.listeners {
             let is_open = match ports {
                 OpenPorts::All => true,
@@ -127,7 +132,7 @@ impl Configuration {
             if !(is_open && state.is_usable) {
                 state.close().await;
             } else if state.accept_loop.is_none() {
-                state.listen(address, &self.server);
+                state.listen(address, &self.server, to_sites == Some(&state.name));
             }
         }
     }
@@ -263,7 +268,7 @@ impl ListenerState {
             && role(&self.name) == role(&listener.name)
     }
 
-    fn listen(&mut self, address: &BindAddress, server: &Arc<Server>) {
+    fn listen(&mut self, address: &BindAddress, server: &Arc<Server>, leads_to_sites: bool) {
         let shared = Arc::clone(server);
         let table = self.table.subscribe();
         let stats = Arc::clone(&self.stats);
@@ -281,7 +286,13 @@ impl ListenerState {
         let on_file_limit =
             move |error: &std::io::Error| shared.count_file_limit(&table.borrow(), error);
         let description = self.description.clone();
-        let port = Port { address: address.clone(), description, stats: Arc::clone(&self.stats) };
+        let port = Port {
+            address: address.clone(),
+            description,
+            stats: Arc::clone(&self.stats),
+            handover: Arc::clone(&server.connections.handover),
+            leads_to_sites,
+        };
         self.accept_loop =
             Some(Listener::start(&server.connections, port, on_accept, on_file_limit));
     }

@@ -13,6 +13,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     access_log::AccessLog,
+    handover::Handover,
     limits::Limits,
     log_throttle::ThrottledLog,
     relay::{RelayError, relay},
@@ -54,6 +55,7 @@ pub(crate) struct ConnectionContext {
     /// Cancellation token that terminates all remaining connections.
     pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
+    pub(crate) handover: Arc<Handover>,
     pub(crate) removals: Arc<Removals>,
     pub(crate) denials: Arc<ThrottledLog>,
     pub(crate) failures: Arc<ThrottledLog>,

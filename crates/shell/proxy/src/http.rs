@@ -38,7 +38,7 @@ mod logged;
 
 mod exchange;
 
-use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use hyper::service::service_fn;
 use hyper_util::{rt::TokioIo, server::conn::auto};
@@ -173,21 +173,31 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
 
 /// Waits until the connection should accept no further request.
 async fn wait_for_closing(session: &Session, requested: &Notify) {
+    let ConnectionContext { stopping, handover, .. } = &session.connections;
+    let idle_at_shutdown = async {
+        stopping.cancelled().await;
+        session.activity.wait_until_idle_for(DRAIN_IDLE_TIME).await;
+    };
+    // Closing an idle HTTP/1.1 connection, or one before its first request, could lose a request.
+    // A retired process has the time to wait for the next one.
     let leaving = async {
-        session.connections.stopping.cancelled().await;
-        // Clients do not repeat the first request of a connection, so wait for it.
-        tokio::select! {
-            () = requested.notified() => {}
-            () = sleep(DRAIN_IDLE_TIME) => {}
+        stopping.run_until_cancelled(handover.retired()).await;
+        requested.notified().await;
+        if session.close_after_next_response() {
+            pending::<()>().await;
+        }
+    };
+    let closing = async {
+        session.closing.notified().await;
+        if session.close_after_next_response() {
+            session.activity.wait_until_idle_for(DRAIN_IDLE_TIME).await;
         }
     };
     tokio::select! {
         () = leaving => {}
-        () = session.closing.notified() => {}
-        () = session.activity.wait_until_idle_for(IDLE_TIMEOUT) => return,
-    }
-    if session.close_after_next_response() {
-        session.activity.wait_until_idle_for(DRAIN_IDLE_TIME).await;
+        () = closing => {}
+        () = idle_at_shutdown => {}
+        () = session.activity.wait_until_idle_for(IDLE_TIMEOUT) => {}
     }
 }
 

@@ -18,6 +18,7 @@
 //!   dropped, the last configuration remains in effect.
 //! * an [`Authority`] that authorizes each TCP client, with the plan as the fallback.
 //! * optionally, a flag that suspends the proxy ([`Proxy::with_suspension`]).
+//! * optionally, a [`Handover`], through which another process replaces this one.
 //! * a cancellation token for shutdown.
 //!
 //! ```no_run
@@ -54,6 +55,7 @@ mod prometheus;
 // Sockets and I/O.
 mod buffer;
 mod client_hello;
+mod handover;
 mod records;
 mod shared_link;
 mod socket;
@@ -99,6 +101,7 @@ mod run;
 
 pub use authorizer::{Authority, PendingDecision, PlanOnlyAuthority};
 pub use flows::is_out_of_files;
+pub use handover::{Handover, SharedSocket, Stage};
 pub use limits::Limits;
-pub use run::Proxy;
+pub use run::{MAX_RETIREMENT, Proxy};
 pub use stats::{CounterSnapshot, Counters, Status};

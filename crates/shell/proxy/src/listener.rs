@@ -13,6 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::{
     connection::ConnectionContext,
     flows::is_out_of_files,
+    handover::Handover,
     socket::{Socket, configure_tcp},
     stats::ListenerStats,
     unix_listener::UnixSocketListener,
@@ -41,6 +42,9 @@ pub(crate) struct Port {
     /// The traffic that the port is for, in messages.
     pub(crate) description: String,
     pub(crate) stats: Arc<ListenerStats>,
+    pub(crate) handover: Arc<Handover>,
+    /// `true` if the port's calls need the tunnels that sites have dialed.
+    pub(crate) leads_to_sites: bool,
 }
 
 impl Listener {
@@ -72,11 +76,13 @@ impl Port {
         mut on_accept: impl FnMut(Socket, Option<SocketAddr>),
         on_file_limit: impl Fn(&io::Error),
     ) {
+        let name = || self.address.to_string();
         match &self.address {
             BindAddress::Tcp(address) => {
-                let listener = self.bind_with_retry(|| bind_tcp(address)).await;
+                let bind = || self.handover.listen_tcp(name(), bind_tcp(address));
+                let listener = self.bind_with_retry(bind).await;
                 loop {
-                    match listener.accept().await {
+                    match self.accept(|| listener.accept()).await {
                         Ok((stream, from)) => {
                             configure_tcp(&stream);
                             on_accept(Socket::Tcp(stream), Some(from));
@@ -86,14 +92,26 @@ impl Port {
                 }
             }
             BindAddress::Unix { path, mode } => {
-                let bind = || UnixSocketListener::bind(path, mode, BACKLOG);
+                let bind = || UnixSocketListener::open(&self.handover, name(), path, mode, BACKLOG);
                 let file = self.bind_with_retry(bind).await;
                 loop {
-                    match file.listener.accept().await {
+                    match self.accept(|| file.listener.accept()).await {
                         Ok((stream, _)) => on_accept(Socket::Unix(stream), None),
                         Err(error) => self.handle_accept_error(&error, &on_file_limit).await,
                     }
                 }
+            }
+        }
+    }
+
+    /// Runs `accept`, except while the stage leaves this port's connections to another process.
+    async fn accept<F: Future>(&self, accept: impl Fn() -> F) -> F::Output {
+        loop {
+            self.handover.wait_for(|stage| stage.accepts(self.leads_to_sites)).await;
+            tokio::select! {
+                biased;
+                () = self.handover.wait_for(|stage| !stage.accepts(self.leads_to_sites)) => {}
+                accepted = accept() => return accepted,
             }
         }
     }
@@ -116,7 +134,7 @@ impl Port {
         F: Future<Output = io::Result<L>>,
         L: Send,
     {
-        let Self { address, description, stats } = self;
+        let Self { address, description, stats, .. } = self;
         loop {
             let mut delay = RETRY_DELAY;
             let text = match attempt().await {

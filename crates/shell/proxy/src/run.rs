@@ -23,6 +23,7 @@ use crate::{
     authorizer::Authority,
     configuration::{Configuration, OpenPorts},
     connection::ConnectionContext,
+    handover::{Handover, Stage},
     limits::Limits,
     serve::Server,
     stats::Counters,
@@ -32,6 +33,10 @@ use crate::{
 /// Time that a sidecar's last calls get after its upstream ports have closed. It is short, because
 /// the application's new calls are refused until the next process starts.
 const LAST_CALLS_TIMEOUT: Duration = Duration::from_millis(250);
+/// Maximum time for which a retired process keeps its connections.
+pub const MAX_RETIREMENT: Duration = Duration::from_secs(3_600);
+/// Time for which a retired process keeps its tunnels usable, for the calls that it has accepted.
+const RETIREMENT_DELAY: Duration = Duration::from_secs(1);
 
 /// A configured proxy, started with [`Proxy::run`].
 #[derive(Debug)]
@@ -42,6 +47,7 @@ pub struct Proxy {
     counters: Arc<Counters>,
     suspension: Suspension,
     forward_proxy: Arc<ProxySettings>,
+    handover: Arc<Handover>,
 }
 
 impl Proxy {
@@ -51,7 +57,15 @@ impl Proxy {
         let limits = Limits::default();
         let suspension = Suspension::never();
         let forward_proxy = Arc::new(ProxySettings::from_env());
-        Self { updates, authority, limits, counters: Arc::default(), suspension, forward_proxy }
+        Self {
+            updates,
+            authority,
+            limits,
+            counters: Arc::default(),
+            suspension,
+            forward_proxy,
+            handover: Arc::default(),
+        }
     }
 
     /// Overrides the default limits.
@@ -77,6 +91,13 @@ impl Proxy {
         Self { suspension: Suspension(suspended), ..self }
     }
 
+    /// Lets the proxy replace another process, or be replaced. Once retired, it stops with its last
+    /// connection, or after [`MAX_RETIREMENT`].
+    #[must_use]
+    pub fn with_handover(self, handover: Arc<Handover>) -> Self {
+        Self { handover, ..self }
+    }
+
     /// Returns a handle to the proxy's statistics and status.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
@@ -95,8 +116,15 @@ impl Proxy {
     }
 
     async fn run_until(self, stop: CancellationToken, access_log: Arc<AccessLog>) {
-        let Self { updates, authority, limits, counters, suspension: requested, forward_proxy } =
-            self;
+        let Self {
+            updates,
+            authority,
+            limits,
+            counters,
+            suspension: requested,
+            forward_proxy,
+            handover,
+        } = self;
         let tasks = TaskTracker::new();
         let accepted = TaskTracker::new();
         let force_close = CancellationToken::new();
@@ -117,15 +145,20 @@ impl Proxy {
             denials: Arc::default(),
             failures: Arc::default(),
             access_log,
+            handover: Arc::clone(&handover),
             forward_proxy,
         };
         let configuration = Configuration::new(Server::new(authority, connections));
         let ports = OpenPorts::All;
-        let mut main = MainLoop { configuration, updates, requested, suspended, counters, ports };
-        main.run_until(stop.cancelled()).await;
+        let stage = handover.subscribe();
+        let mut main =
+            MainLoop { configuration, updates, requested, suspended, counters, ports, stage };
+        let retired = handover.retired().then(|()| sleep(RETIREMENT_DELAY));
+        main.run_until(stop.run_until_cancelled(retired)).await;
 
-        let keeps_upstreams = main.configuration.has_upstreams();
-        let expired = sleep(limits.drain_timeout).shared();
+        let keeps_upstreams = handover.stage().is_owner() && main.configuration.has_upstreams();
+        let stopped = stop.cancelled().then(|()| sleep(limits.drain_timeout));
+        let expired = timeout(MAX_RETIREMENT, stopped).map(|_| ()).shared();
         main.set_ports(if keeps_upstreams { OpenPorts::Upstreams } else { OpenPorts::None }).await;
         accepted.close();
         main.run_until(select(pin!(accepted.wait()), expired.clone())).await;
@@ -154,6 +187,7 @@ struct MainLoop {
     counters: Arc<Counters>,
     /// The ports that are open unless the proxy is suspended.
     ports: OpenPorts,
+    stage: watch::Receiver<Stage>,
 }
 
 impl MainLoop {
@@ -166,6 +200,11 @@ impl MainLoop {
                 () = &mut end => return,
                 () = self.requested.wait_for_state(!is_suspended) => {
                     self.set_suspended(!is_suspended).await;
+                }
+                Ok(()) = self.stage.changed() => {
+                    if *self.stage.borrow_and_update() == Stage::Yielding {
+                        self.configuration.request_new_tunnels();
+                    }
                 }
                 // If the sender is dropped, this branch is disabled and the last configuration
                 // stays in effect.

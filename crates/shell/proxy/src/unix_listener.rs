@@ -5,24 +5,44 @@ use std::{
     io,
     os::unix::fs::{FileTypeExt, PermissionsExt},
     path::PathBuf,
+    sync::Arc,
 };
 
 use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
-/// A Unix listener that removes its socket file on drop.
+use crate::handover::Handover;
+
+/// A Unix listener that removes its socket file on drop, unless another process owns it.
 #[derive(Debug)]
 pub(crate) struct UnixSocketListener {
-    pub(crate) listener: UnixListener,
+    pub(crate) listener: Arc<UnixListener>,
+    handover: Arc<Handover>,
     path: PathBuf,
 }
 
 impl UnixSocketListener {
+    /// Takes over the inherited socket `name`, or else calls [`Self::bind`].
+    pub(crate) async fn open(
+        handover: &Arc<Handover>,
+        name: String,
+        path: &str,
+        mode: &str,
+        backlog: u32,
+    ) -> io::Result<Self> {
+        let listener = match handover.claim(&name) {
+            Some(socket) => UnixListener::from_std(socket.into())?,
+            None => Self::bind(path, mode, backlog).await?,
+        };
+        let listener = handover.register(name, listener);
+        Ok(Self { listener, handover: Arc::clone(handover), path: path.into() })
+    }
+
     /// Listens on a Unix socket at `path`. `mode` gives the file permissions in octal. If it is
     /// empty, the umask applies.
     ///
     /// A stale socket left behind by a killed process is replaced. Any other existing file causes
     /// an error.
-    pub(crate) async fn bind(path: &str, mode: &str, backlog: u32) -> io::Result<Self> {
+    async fn bind(path: &str, mode: &str, backlog: u32) -> io::Result<UnixListener> {
         let mode = (!mode.is_empty()).then(|| parse_mode(mode)).transpose()?;
         let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
         let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
@@ -36,14 +56,16 @@ impl UnixSocketListener {
         if let Some(mode) = mode {
             fs::set_permissions(path, mode)?;
         }
-        Ok(Self { listener: socket.listen(backlog)?, path: path.into() })
+        socket.listen(backlog)
     }
 }
 
 impl Drop for UnixSocketListener {
     fn drop(&mut self) {
-        // If removal fails, the next `bind` replaces the file.
-        let _ = fs::remove_file(&self.path);
+        if self.handover.stage().is_owner() {
+            // If removal fails, the next `bind` replaces the file.
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }
 

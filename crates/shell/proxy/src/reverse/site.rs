@@ -152,6 +152,16 @@ impl SiteDialer {
 }
 
 impl Peering {
+    /// At a hub, makes the site dial again. The present tunnels go on taking calls.
+    pub(crate) fn request_new_tunnels(&self) {
+        self.update(|state| {
+            if !state.is_site() {
+                let usable = state.tunnels.values_mut().filter(|it| it.is_usable());
+                usable.filter(|it| !it.is_forward).for_each(|it| it.advance(Phase::Stale));
+            }
+        });
+    }
+
     /// Returns a tunnel that both ends have admitted. `connector` is that of `credentials`.
     pub(super) async fn handshake(
         self: &Arc<Self>,

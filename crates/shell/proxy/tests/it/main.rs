@@ -15,6 +15,7 @@ mod http2;
 mod http_fixture;
 mod http_opaque;
 mod http_tolerance;
+mod reload;
 mod removals;
 mod sidecar;
 mod suspension;

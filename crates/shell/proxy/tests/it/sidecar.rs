@@ -17,7 +17,7 @@ use mesh::{
 use model::{PeerName, Tenancy, intention::Service, peering::TrustBundle};
 use parking_lot::Mutex;
 use pki::ServiceIdentity;
-use proxy::{Authority, Counters, Limits, PlanOnlyAuthority, Proxy};
+use proxy::{Authority, Counters, Handover, Limits, PlanOnlyAuthority, Proxy};
 use tokio::{
     net::{TcpSocket, TcpStream},
     sync::{mpsc, watch},
@@ -38,6 +38,7 @@ pub(crate) struct Sidecar {
     pub(crate) updates: mpsc::Sender<Update>,
     pub(crate) suspended: watch::Sender<bool>,
     pub(crate) counters: Arc<Counters>,
+    pub(crate) handover: Arc<Handover>,
     pub(crate) stop: DropGuard,
     pub(crate) task: JoinHandle<()>,
     /// The current plan, and the leaf certificate that serves all of its identities.
@@ -65,20 +66,49 @@ impl Sidecar {
         limits: Limits,
         forward_proxy: ProxySettings,
     ) -> Self {
-        let state = (plan, leaf.into_plan_leaf());
+        Self::launch(
+            (plan, leaf.into_plan_leaf()),
+            authority,
+            limits,
+            forward_proxy,
+            Arc::default(),
+        )
+    }
+
+    /// Starts a proxy with the same configuration and sockets, and waits until it serves them.
+    pub(crate) async fn start_successor(&self, forward_proxy: ProxySettings) -> Self {
+        let sockets = self.handover.sockets().into_iter();
+        let sockets = sockets.map(|(name, it)| (name, it.as_fd().try_clone_to_owned().unwrap()));
+        let handover = Arc::new(Handover::starting(sockets.collect()));
+        let state = self.state.lock().clone();
+        let new =
+            Self::launch(state, PlanOnlyAuthority, Limits::default(), forward_proxy, handover);
+        let is_ready = || async { new.handover.obstacle(&new.counters).is_none().then_some(()) };
+        poll_until("the successor is ready", is_ready).await;
+        new
+    }
+
+    fn launch(
+        state: (Plan, Arc<plan::Leaf>),
+        authority: impl Authority,
+        limits: Limits,
+        forward_proxy: ProxySettings,
+        handover: Arc<Handover>,
+    ) -> Self {
         let (updates, receiver) = mpsc::channel(1);
         updates.try_send(full_update(&state)).unwrap();
         let stop = CancellationToken::new();
         let suspended = watch::Sender::new(false);
         let proxy = Proxy::new(receiver, authority)
             .with_limits(limits)
+            .with_handover(Arc::clone(&handover))
             .with_forward_proxy(forward_proxy)
             .with_suspension(suspended.subscribe());
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
         let stop = stop.drop_guard();
         let state = Mutex::new(state);
-        Self { updates, suspended, counters, stop, task, state }
+        Self { updates, suspended, counters, handover, stop, task, state }
     }
 
     /// Sends an update and waits until the proxy has applied it.
