@@ -208,6 +208,9 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     if call.params.get("resumed") == "1" {
         watch.resume();
     }
+    if call.params.get("retired") == "1" {
+        watch.retire();
+    }
     let stopping = agent.stopping().clone();
     let codec = (call.params.get("deltas") == "1").then(DeltaCodec::default);
     let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied, codec };

@@ -13,6 +13,7 @@ mod changes;
 mod closed_chains;
 mod liveness;
 mod lost_listeners;
+mod reload;
 mod retention;
 mod traffic;
 mod tunnels;
@@ -110,6 +111,8 @@ struct Record {
     token: Str,
     /// The connected streams. The newest one describes the proxy.
     streams: BTreeMap<u64, Box<Progress>>,
+    /// The streams of processes that a reload has replaced. They only report calls.
+    retired: BTreeMap<u64, Box<Progress>>,
     /// Set from the rejection of the proxy's token until a stream is authorized.
     is_denied: bool,
     rotation: Option<Rotation>,
@@ -147,6 +150,7 @@ pub(super) struct Reporter {
     /// The service of the last plan.
     service: Option<(Tenancy, ServiceName)>,
     pub(super) ack_key: Option<u64>,
+    pub(super) is_retired: bool,
     is_authorized: bool,
     /// The last values passed to [`Self::set_state`] and [`Self::set_stalled`].
     state: Option<ConfigState>,
@@ -303,6 +307,7 @@ impl StatusBoard {
             software,
             service: None,
             ack_key: None,
+            is_retired: false,
             is_authorized: false,
             state: None,
             is_stalled: false,
@@ -318,6 +323,9 @@ impl StatusBoard {
 impl Reporter {
     /// Notes what an update means for the proxy's health.
     pub(super) fn observe(&mut self, update: &Update) {
+        if self.is_retired {
+            return self.observe_retired(update);
+        }
         if !std::mem::replace(&mut self.is_authorized, true) {
             let mut records = self.board.records.lock();
             records.still_running.remove(&self.proxy);
@@ -392,6 +400,9 @@ impl Reporter {
 
     /// Records the error that ends the stream.
     pub(super) fn end(&mut self, error: &StreamError) {
+        if self.is_retired {
+            return;
+        }
         let mut records = self.board.records.lock();
         if let StreamError::NotRegistered(_) = error {
             if self.board.is_deregistered(&self.proxy) {
@@ -482,7 +493,7 @@ impl Reporter {
 
     /// Only a stream that has its plan requests a certificate, so its token is the proxy's.
     pub(super) fn set_awaited_leaf(&mut self, error: Option<String>) {
-        if self.awaited_leaf != error {
+        if self.awaited_leaf != error && !self.is_retired {
             self.awaited_leaf.clone_from(&error);
             let mut records = self.board.records.lock();
             let awaited = &mut self.board.record(&mut records, &self.proxy).awaited_leaves;
@@ -563,7 +574,10 @@ impl Drop for Reporter {
         let Some(record) = records.by_proxy.get_mut(&self.proxy) else { return };
         record.streams.remove(&self.stream);
         record.awaited_leaves.remove(&self.stream);
-        record.status.connected &= record.stream != self.stream;
+        record.retired.remove(&self.stream);
+        if record.stream == self.stream {
+            self.board.release(&self.proxy, record);
+        }
         self.board.notify(&self.proxy);
     }
 }

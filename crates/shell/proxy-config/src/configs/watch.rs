@@ -194,6 +194,14 @@ impl ConfigWatch {
         self.assembly.is_resumed = true;
     }
 
+    /// States that a reload has replaced the stream's process, which then affects neither the
+    /// proxy's status nor its check. Call it before [`Self::next`].
+    pub const fn retire(&mut self) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.is_retired = true;
+        }
+    }
+
     pub(crate) fn set_state(&mut self, state: ConfigState) {
         if let Some(reporter) = &mut self.reporter {
             reporter.set_state(state);

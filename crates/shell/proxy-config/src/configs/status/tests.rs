@@ -345,3 +345,33 @@ async fn silence_with_another_explanation_does_not_fail_the_check() {
     stream.set_stalled(false);
     assert!(is_critical_after(&board, 23).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn retired_process_reports_calls_but_decides_nothing() {
+    let board = empty_board();
+    let _current = configured(&board, 1);
+    assert!(acknowledge(&board, 1));
+    let before = board.get(&id());
+    let mut retired = reconnect(&board, 2, "own");
+    retired.ack_key = Some(2);
+    retired.is_retired = true;
+    retired.observe(&Update { plan: Some(Arc::new(plan(&[]))), ..Update::default() });
+    retired.report(Delivery::Failed(Outcome::critical("broken".to_owned())));
+    assert!(!acknowledge(&board, 2));
+    assert!(board.record_traffic(&ProxyKey::Local(id()), Some(2), Default::default()));
+    retired.end(&rejected());
+    assert_eq!(board.get(&id()), before);
+    drop(retired);
+    assert!(!board.record_traffic(&ProxyKey::Local(id()), Some(2), Default::default()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn earlier_process_decides_the_check_after_a_failed_reload() {
+    let board = empty_board();
+    let _old = configured(&board, 1);
+    let mut new = configured(&board, 2);
+    new.report(Delivery::Failed(Outcome::critical("broken".to_owned())));
+    assert!(board.get(&id()).problem_is_critical);
+    drop(new);
+    assert!(!board.get(&id()).problem_is_critical && board.has_connected_proxy());
+}

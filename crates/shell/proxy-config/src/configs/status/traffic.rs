@@ -70,25 +70,30 @@ impl StatusBoard {
         mut report: Report,
     ) -> bool {
         let mut records = self.records.lock();
-        let streams = records.by_proxy.get(proxy).map(|record| record.streams.values());
+        let streams =
+            records.by_proxy.get(proxy).map(|it| it.retired.values().chain(it.streams.values()));
         let stream = streams.and_then(|mut all| all.rfind(|it| it.ack_key == ack_key));
         if let Some(plan) = stream.and_then(|it| it.plan.clone()) {
             records.add_usage(proxy, &plan, &report.batches);
         }
         report.batches.retain(Batch::has_outcomes);
         let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
-        let Record { streams, calls, reported_at, listeners, .. } = record;
-        let Some(stream) = streams.values_mut().rfind(|it| it.ack_key == ack_key) else {
+        let Record { streams, retired, calls, reported_at, listeners, .. } = record;
+        let stream = streams.values_mut().rfind(|it| it.ack_key == ack_key);
+        if stream.is_none() && !retired.values().any(|it| it.ack_key == ack_key) {
             return false;
-        };
+        }
         let now = Instant::now().duration_since(self.started_at);
         if report.is_truncated {
             calls.mark_truncated(now);
         }
-        let is_first = !std::mem::replace(&mut stream.can_report, true);
-        let was_overdue = now > std::mem::replace(reported_at, now) + REPORT_TIMEOUT;
+        let starts_reporting = stream.is_some_and(|stream| {
+            let is_first = !std::mem::replace(&mut stream.can_report, true);
+            let was_overdue = now > std::mem::replace(reported_at, now) + REPORT_TIMEOUT;
+            is_first || was_overdue && ack_key.is_some()
+        });
         let bytes_before = calls.bytes();
-        if calls.record(report.batches, now) || is_first || was_overdue && ack_key.is_some() {
+        if calls.record(report.batches, now) || starts_reporting {
             self.notify_traffic(proxy);
         }
         if listeners.has_losses() {
