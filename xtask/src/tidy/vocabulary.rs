@@ -53,7 +53,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 
 fn check_rust(source: &str, problems: &mut Vec<(usize, String)>) {
     let code = mask(source);
-    problems.extend(retired_words(&code, 1));
+    // `ScmRights` is the name of the kernel's message that passes file descriptors.
+    problems.extend(retired_words(&code.replace("ScmRights", ""), 1));
     for comment in extract_comments(source) {
         problems.extend(retired_words(&without_code_spans(&comment.text), comment.line_of(0)));
     }

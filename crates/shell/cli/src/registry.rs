@@ -114,6 +114,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<connect::List>(),
     CommandEntry::command::<connect::Proxy>(),
     CommandEntry::command::<connect::RedirectTraffic>(),
+    CommandEntry::command::<connect::Reload>(),
     CommandEntry::command::<connect::Run>(),
     CommandEntry::command::<connect::Uninstall>(),
     CommandEntry::command::<Debug>(),

@@ -16,6 +16,8 @@ pub enum SessionError {
     Workers(io::Error),
     #[error("The proxy failed: {0}")]
     Proxy(JoinError),
+    #[error("The proxy's active process ended ({0}); start the proxy again")]
+    Process(std::process::ExitStatus),
 }
 
 /// A failed request to the agent. No message contains a token.

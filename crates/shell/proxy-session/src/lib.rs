@@ -5,6 +5,8 @@
 //! unreachable, connections are authorized against the cached plan. If the agent rejects the
 //! proxy's token, the proxy is suspended until the token is accepted again.
 //!
+//! A [`Supervisor`] replaces the proxy's process on request, without closing a connection.
+//!
 //! The caller supplies a [`Transport`], which owns the agent's address, the token and TLS.
 
 mod access;
@@ -13,6 +15,7 @@ mod agent_client;
 mod authorizer;
 mod errors;
 mod registration;
+mod reload;
 mod report;
 mod session;
 mod spare;
@@ -24,5 +27,6 @@ pub use access::TokenStatus;
 pub use agent_client::{AgentClient, ClientFactory};
 pub use errors::{ApiError, SessionError};
 pub use registration::Registration;
+pub use reload::{Supervisor, Worker, request_reload};
 pub use session::{ProxySource, Session};
 pub use transport::{ApiRequest, Lines, Pending, Transport};

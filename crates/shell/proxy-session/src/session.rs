@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use mesh::Sidecar;
 use mesh::plan::{FilterChain, Forwarding, Plan, Update};
-use proxy::{Counters, Proxy};
+use proxy::{Counters, Handover, Proxy};
 use tokio::runtime::Runtime;
 use tokio::sync::{Mutex, mpsc, watch::Sender};
 use tokio_util::sync::CancellationToken;
@@ -26,6 +26,10 @@ const CONFIG_PATH: &str = "/v1/agent/connect/proxy-config";
 const DEREGISTRATION_GRACE: Duration = Duration::from_secs(2);
 /// Maximum time for which a stopping gateway accepts connections while it withdraws its tunnels.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a retired process keeps its connections without updates. It covers a restart of
+/// the agent.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(60);
+const CUT_OFF_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Source of the proxy's configuration.
 #[derive(Debug)]
@@ -43,6 +47,7 @@ pub struct Session<'s> {
     updates: mpsc::Sender<Update>,
     requests: Mutex<mpsc::Receiver<AuthorizeRequest>>,
     token_status: &'s TokenStatus,
+    handover: Arc<Handover>,
 }
 
 /// Threads that run the connections. Dropping them does not wait for a host name lookup.
@@ -57,12 +62,14 @@ impl Drop for Workers {
 }
 
 impl<'s> Session<'s> {
-    pub fn new(token_status: &'s TokenStatus) -> Self {
+    pub fn new(token_status: &'s TokenStatus, handover: Arc<Handover>) -> Self {
         let (updates, receiver) = mpsc::channel(1);
         let (agent, requests) = AgentAuthority::new();
-        let proxy = Proxy::new(receiver, agent).with_suspension(token_status.subscribe());
+        let proxy = Proxy::new(receiver, agent)
+            .with_suspension(token_status.subscribe())
+            .with_handover(Arc::clone(&handover));
         proxy.counters().set_config_error(Some("waiting for the first configuration".to_owned()));
-        Self { proxy, updates, requests, token_status }
+        Self { proxy, updates, requests, token_status, handover }
     }
 
     pub fn counters(&self) -> Arc<Counters> {
@@ -78,7 +85,7 @@ impl<'s> Session<'s> {
         threads: NonZeroUsize,
         mut interrupted: impl AsyncFnMut(),
     ) -> Result<(), SessionError> {
-        let Self { proxy, updates, requests, token_status } = self;
+        let Self { proxy, updates, requests, token_status, handover } = self;
         let client = || AgentClient::new(connect);
         let (path, body) = match source {
             ProxySource::Registered(id) => (format!("{CONFIG_PATH}/{id}"), None),
@@ -102,7 +109,9 @@ impl<'s> Session<'s> {
         let tunnelling = Box::pin(async {
             if let ProxySource::Registered(id) = source {
                 let sites = counters.connected_sites();
-                report_tunnels(connect, id, sites, || counters.tunnels(), &withdraw).await;
+                let reporting =
+                    report_tunnels(connect, id, sites, || counters.tunnels(), &withdraw);
+                handover.while_owner(reporting).await;
             }
             withdrawn.cancel();
         });
@@ -125,7 +134,7 @@ impl<'s> Session<'s> {
         // Updates and authorization continue while connections drain.
         let mut following = Box::pin(async {
             tokio::join!(
-                follow(watch, &updates, token_status, &position),
+                follow(watch, &updates, token_status, &position, &handover),
                 acknowledging,
                 tunnelling,
                 a,
@@ -138,9 +147,13 @@ impl<'s> Session<'s> {
             result = &mut running => return result,
             () = &mut following => return Ok(()),
             () = interrupted() => {}
+            () = wait_until_retired_and_cut_off(&handover, &counters) => {}
         }
         withdraw.cancel();
         let leaving = Box::pin(async {
+            if !handover.stage().is_owner() {
+                return;
+            }
             if let ProxySource::Registered(id) = source {
                 announce_exit(connect, id, &position.subscribe(), &counters).await;
             }
@@ -151,7 +164,7 @@ impl<'s> Session<'s> {
             () = &mut following => return Ok(()),
             _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, leaving) => {}
         }
-        tracing::info!("stopped accepting connections; draining the open ones");
+        tracing::info!("stopping; draining the open connections");
         stop.cancel();
         tokio::select! {
             result = running => result,
@@ -162,12 +175,23 @@ impl<'s> Session<'s> {
     }
 }
 
+/// Waits until a retired process has had no stream for [`CUT_OFF_TIMEOUT`]. It would miss a denial,
+/// and no status or check would show that.
+async fn wait_until_retired_and_cut_off(handover: &Handover, counters: &Counters) {
+    handover.retired().await;
+    while tokio::time::timeout(CUT_OFF_TIMEOUT, counters.wait_until_configured()).await.is_ok() {
+        tokio::time::sleep(CUT_OFF_INTERVAL).await;
+    }
+    tracing::warn!("this retired process gets no updates from the agent; closing its connections");
+}
+
 /// Passes each update to the proxy, and suspends the proxy while the agent rejects its token.
 async fn follow(
     mut watch: ConfigWatch<'_>,
     updates: &mpsc::Sender<Update>,
     token: &TokenStatus,
     position: &Sender<Position>,
+    handover: &Handover,
 ) {
     let mut total = 0;
     let mut removals_index = None;
@@ -179,6 +203,11 @@ async fn follow(
             // resume the proxy.
             biased;
             () = token.recheck.notified() => {
+                watch.restart();
+                continue;
+            }
+            () = handover.retired(), if !watch.is_retired => {
+                watch.is_retired = true;
                 watch.restart();
                 continue;
             }
@@ -231,4 +260,29 @@ fn without_http_intentions(mut plan: Plan) -> Plan {
         }
     }
     plan
+}
+
+#[cfg(test)]
+mod tests {
+    use proxy::Stage;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_retired_process_stops_without_its_agent() {
+        let handover = Handover::default();
+        let counters = Counters::default();
+        let mut cut_off = Box::pin(wait_until_retired_and_cut_off(&handover, &counters));
+        for (stage, has_agent, seconds, stops) in [
+            (Stage::Active, false, 600, false),
+            (Stage::Retired, false, 50, false),
+            (Stage::Retired, true, 600, false),
+            (Stage::Retired, false, 63, true),
+        ] {
+            handover.enter(stage);
+            counters.set_config_error((!has_agent).then(String::new));
+            let result = tokio::time::timeout(Duration::from_secs(seconds), &mut cut_off).await;
+            assert_eq!(result.is_ok(), stops, "{stage:?} for {seconds} s");
+        }
+    }
 }

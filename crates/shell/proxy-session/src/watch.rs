@@ -47,6 +47,8 @@ pub(crate) struct ConfigWatch<'c> {
     has_update: bool,
     /// `true` once any stream has delivered a configuration, with its leaf certificates.
     is_configured: bool,
+    /// `true` once another process has taken over, which alone decides the proxy's health.
+    pub(crate) is_retired: bool,
     /// Delay before the next attempt.
     backoff: Duration,
     last_error: LastError,
@@ -70,6 +72,7 @@ impl<'c> ConfigWatch<'c> {
             position,
             has_update: false,
             is_configured: false,
+            is_retired: false,
             backoff,
             last_error,
             counters,
@@ -182,6 +185,7 @@ impl<'c> ConfigWatch<'c> {
         // Ask for deltas. An agent of release 0.3.0 ignores this parameter and sends whole lists.
         let request = request.query("deltas", "1");
         let request = if self.is_configured { request.query("resumed", "1") } else { request };
+        let request = if self.is_retired { request.query("retired", "1") } else { request };
         let opening = self.client.with_current_token(|client| client.open_stream(&request));
         let stream = timeout(SILENCE_TIMEOUT, opening).await;
         self.stream = Some(stream.map_err(|_| self.interrupted("timed out"))??);

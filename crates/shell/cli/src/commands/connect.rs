@@ -11,6 +11,7 @@ pub(super) mod lookup;
 mod proxy;
 mod readiness;
 mod redirect_traffic;
+mod reload;
 mod run;
 
 pub(crate) use ca_get_config::CaGetConfig;
@@ -20,6 +21,7 @@ pub(crate) use expose::Expose;
 pub(crate) use host_gateway::HostGateway;
 pub(crate) use proxy::Proxy;
 pub(crate) use redirect_traffic::RedirectTraffic;
+pub(crate) use reload::Reload;
 pub(crate) use run::{HostServices, Install, List, Run, Uninstall, warn_of_kept_token};
 
 use crate::help::HelpPage;

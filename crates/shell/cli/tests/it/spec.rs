@@ -111,6 +111,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "port address check-path protocol upstream remove-upstream join-token foreground replace \
          no-check log-level dry-run format",
     ),
+    ("connect reload", "", "pid"),
     ("connect list", "", "foreground format"),
     ("connect uninstall", "CM", "foreground dry-run format"),
     ("connect expose", "CS", "ingress-gateway service port protocol host"),
@@ -122,7 +123,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "connect proxy",
         "CSM",
-        "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream \
+        "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for take-over upstream \
          prometheus-addr concurrency gateway mesh-gateway address wan-address bind-address expose-servers \
          deregister-after-critical",
     ),

@@ -1,11 +1,13 @@
 //! `consul connect proxy`: the built-in proxy, as a sidecar or a gateway.
 //!
-//! This module parses the flags and serves metrics and profiles. [`Session`] runs the proxy.
+//! This module parses the flags and starts the [`Supervisor`]. [`Serving`] runs the proxy.
 
 pub(super) mod from_flags;
 mod log;
 mod metrics;
 mod pprof;
+mod serving;
+mod successor;
 mod transport;
 mod web_server;
 
@@ -14,11 +16,10 @@ use std::thread::available_parallelism;
 
 use mesh::builtin::{API_GATEWAY, INGRESS_GATEWAY};
 use model::Tenancy;
-use proxy_session::{
-    AgentClient, ProxySource, Registration, Session, SessionError, TokenStatus, Transport,
-};
+use proxy_session::{ProxySource, Registration, SessionError, Supervisor, Transport, Worker};
 
 use self::from_flags::{FlagConfig, parse_upstream};
+use self::serving::Serving;
 
 use super::gateway::{GatewayFlags, GatewayKind, GatewayName};
 use super::lookup;
@@ -48,6 +49,9 @@ pub(crate) struct Proxy {
     upstreams: Vec<String>,
     register: bool,
     register_id: String,
+    take_over: bool,
+    /// `true` if the process was started as another command.
+    is_embedded: bool,
 }
 
 impl Default for Proxy {
@@ -68,6 +72,8 @@ impl Default for Proxy {
             upstreams: Vec::new(),
             register: false,
             register_id: String::new(),
+            take_over: false,
+            is_embedded: false,
         }
     }
 }
@@ -167,6 +173,11 @@ impl Subcommand for Proxy {
             "Log level: trace, debug, info, warn or err. Default: info.",
         );
         set.switch(&mut self.log_json, "log-json", "Write logs as JSON.");
+        set.switch(
+            &mut self.take_over,
+            "take-over",
+            "Internal: marks a process that `consul connect reload` has started.",
+        );
     }
 
     async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -186,7 +197,12 @@ impl Subcommand for Proxy {
             .context("Invalid -prometheus-addr")?;
         let pprof = from_flags::parse_optional_address(&self.pprof_address, "0.0.0.0")
             .context("Invalid -pprof-addr")?;
+        let inherited = if self.take_over { Some(Worker::inherit().await) } else { None };
+        let inherited =
+            inherited.transpose().context("-take-over needs `consul connect reload`")?;
+        let known_id = inherited.as_ref().map_or("", |worker| &worker.proxy_id);
         let source = match (&gateway, &*self.service, &*proxy_id, &*sidecar_for) {
+            _ if !known_id.is_empty() => ProxySource::Registered(known_id.to_owned()),
             (Some(gateway), ..) => {
                 self.check_gateway_flags(gateway.kind)?;
                 ProxySource::Registered(gateway.register_or_find(&call.client(&self.http)?).await?)
@@ -214,36 +230,30 @@ impl Subcommand for Proxy {
             }
         };
         log::init(&self.log_level, self.log_json)?;
-        let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
+        let interrupt = || Interrupt::listen().context("Error installing signal handlers");
         let client = || match call.try_client(&self.http) {
             Ok(client) => Ok(Box::new(client) as Box<dyn Transport>),
             Err(error) => Err(SessionError::Client(error.to_string())),
         };
-        let token_status = TokenStatus::default();
-        let session = Session::new(&token_status);
-        let counters = session.counters();
-        let metrics = metrics::serve(prometheus.as_ref(), &source, &client, session.counters());
-        let session = Box::pin(async {
-            let running = session.run(&client, &source, threads, async || interrupt.wait().await);
-            tokio::select! {
-                result = running => result.map_err(Failure::from),
-                result = metrics => result,
-                result = pprof::serve(pprof.as_ref()) => result,
-            }
-        });
-        match registration {
-            None => session.await?,
-            Some(registration) => {
-                let agent = AgentClient::new(&client)?;
-                tokio::select! {
-                    result = session => result?,
-                    () = registration.maintain(agent, token_status.subscribe(), &counters) => {}
-                }
-                // Deregister over a new connection, because the registration's connection may still
-                // have a request in flight.
-                registration.deregister(&*client()?).await;
-            }
+        let serving = Serving { source, registration, threads, prometheus, pprof };
+        if let Some(worker) = inherited {
+            Box::pin(serving.run(&client, worker, interrupt()?)).await?;
+            return Ok(Report::silent());
         }
+        let command = if self.is_embedded {
+            successor::embedded(&self.http, &self.log_level, call.environment)
+        } else {
+            successor::repeated()
+        };
+        let (supervisor, mut worker) = Supervisor::new(command).context("Error starting")?;
+        if let ProxySource::Registered(id) = &serving.source {
+            worker.proxy_id.clone_from(id);
+        }
+        let serving = Box::pin(serving.run(&client, worker, interrupt()?));
+        let mut interrupt = interrupt()?;
+        let supervising = Box::pin(supervisor.run(async || interrupt.wait().await));
+        // An error of this process's own worker must not end a process that has replaced it.
+        tokio::try_join!(async { Ok(serving.await) }, supervising)?.0?;
         Ok(Report::silent())
     }
 }
@@ -251,7 +261,13 @@ impl Subcommand for Proxy {
 impl Proxy {
     /// Returns the command that runs the registered proxy `id`.
     pub(super) fn registered(id: &str, http: ClientFlags, log_level: &str) -> Self {
-        Self { http, proxy_id: id.to_owned(), log_level: log_level.to_owned(), ..Self::default() }
+        Self {
+            http,
+            proxy_id: id.to_owned(),
+            log_level: log_level.to_owned(),
+            is_embedded: true,
+            ..Self::default()
+        }
     }
 
     fn threads(&self, is_gateway: bool) -> Result<NonZeroUsize, Failure> {

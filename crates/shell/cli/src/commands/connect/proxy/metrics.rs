@@ -1,5 +1,6 @@
 //! `-prometheus-addr`: serves the proxy's metrics and its status.
 
+use std::cell::Cell;
 use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use mesh::HostPort;
 use mesh::builtin::Unsupported;
-use proxy::{Counters, Status};
+use proxy::{Counters, Handover, Status};
 use proxy_session::{AgentClient, ApiError, ApiRequest, ClientFactory, ProxySource};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -33,11 +34,14 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Serves on the flag's address, or else on the one in the proxy's registration. Returns only if
 /// the flag's address cannot be bound. The other address may come from `proxy-defaults` and suit
 /// only one of a machine's proxies, so a problem with it does not stop the proxy.
+/// Clears `is_binding` once it has its socket, or needs none.
 pub(super) async fn serve(
     flag: Option<&HostPort>,
     source: &ProxySource,
     connect: ClientFactory<'_>,
     counters: Arc<Counters>,
+    handover: &Handover,
+    is_binding: &Cell<bool>,
 ) -> Result<(), Failure> {
     let client = AgentClient::new(connect)?;
     let config = async {
@@ -48,14 +52,17 @@ pub(super) async fn serve(
     };
     let serve = |listener| {
         let counters = Arc::clone(&counters);
-        web_server::serve(listener, move |uri| ready(page(uri.path(), &counters)))
+        web_server::serve(listener, handover, move |uri| ready(page(uri.path(), &counters)))
     };
     if let Some(addr) = flag {
-        let listener = bind(addr).await;
+        let listener = bind(addr, handover).await;
+        is_binding.set(false);
         let listener = listener.context(&format!("Error listening on -prometheus-addr {addr}"))?;
         match tokio::join!(serve(listener), config).0 {}
     }
-    match bind_configured(&config.await).await {
+    let listener = bind_configured(&config.await, handover).await;
+    is_binding.set(false);
+    match listener {
         Ok(Some(listener)) => match serve(listener).await {},
         Ok(None) => {}
         Err(reason) => tracing::warn!("{CONFIG_KEY} has no effect: {reason}; set -prometheus-addr"),
@@ -63,8 +70,8 @@ pub(super) async fn serve(
     pending().await
 }
 
-async fn bind(addr: &HostPort) -> std::io::Result<TcpListener> {
-    let listener = TcpListener::bind((&*addr.address, addr.port)).await?;
+async fn bind(addr: &HostPort, handover: &Handover) -> std::io::Result<Arc<TcpListener>> {
+    let listener = web_server::bind("metrics", addr, handover).await?;
     tracing::info!("serving metrics on http://{addr}/metrics");
     Ok(listener)
 }
@@ -91,11 +98,17 @@ async fn read_config(mut client: AgentClient<'_>, id: &str, counters: &Counters)
     config
 }
 
-async fn bind_configured(config: &Value) -> Result<Option<TcpListener>, String> {
+async fn bind_configured(
+    config: &Value,
+    handover: &Handover,
+) -> Result<Option<Arc<TcpListener>>, String> {
     let text = config[CONFIG_KEY].as_str().unwrap_or_default();
     let addr = parse_optional_address(text, "0.0.0.0").map_err(|error| error.to_string())?;
     let Some(addr) = addr else { return Ok(None) };
-    bind(&addr).await.map(Some).map_err(|error| format!("failed to listen on {addr}: {error}"))
+    bind(&addr, handover)
+        .await
+        .map(Some)
+        .map_err(|error| format!("failed to listen on {addr}: {error}"))
 }
 
 fn page(path: &str, counters: &Counters) -> Page {

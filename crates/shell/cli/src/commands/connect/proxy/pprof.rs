@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{StatusCode, Uri};
 use mesh::HostPort;
 use profiles::{Profile, StackFormat};
-use tokio::net::TcpListener;
+use proxy::Handover;
 
 use super::web_server::{self, Page, TEXT_CONTENT_TYPE};
 use crate::report::{Failure, ResultExt};
@@ -22,12 +22,12 @@ const INDEX_PAGE: &str = "\
 ";
 
 /// Serves profiles on the address, if one is given. Returns only if binding fails.
-pub(super) async fn serve(addr: Option<&HostPort>) -> Result<(), Failure> {
+pub(super) async fn serve(addr: Option<&HostPort>, handover: &Handover) -> Result<(), Failure> {
     let Some(addr) = addr else { return std::future::pending().await };
-    let listener = TcpListener::bind((&*addr.address, addr.port)).await;
+    let listener = web_server::bind("pprof", addr, handover).await;
     let listener = listener.context(&format!("Error listening on -pprof-addr {addr}"))?;
     tracing::info!("serving profiles on http://{addr}/debug/pprof/");
-    match web_server::serve(listener, profile).await {}
+    match web_server::serve(listener, handover, profile).await {}
 }
 
 async fn profile(uri: Uri) -> Page {

@@ -1,6 +1,7 @@
 //! A minimal HTTP server for the proxy's profiles and metrics.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,8 @@ use http::{HeaderValue, Response, StatusCode, Uri, header::CONTENT_TYPE};
 use http_body_util::Full;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use mesh::HostPort;
+use proxy::{Handover, Stage};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -23,14 +26,29 @@ pub(super) const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 /// A content type with a body, or an error status with a message.
 pub(super) type Page = Result<(&'static str, Vec<u8>), (StatusCode, String)>;
 
-/// Serves the page that `respond` returns for each request.
+/// Listens on `address`, with the previous process's socket if it had one for this `purpose`.
+pub(super) async fn bind(
+    purpose: &str,
+    address: &HostPort,
+    handover: &Handover,
+) -> std::io::Result<Arc<TcpListener>> {
+    let bind = TcpListener::bind((&*address.address, address.port));
+    handover.listen_tcp(format!("{purpose} {address}"), bind).await
+}
+
+/// Serves the page that `respond` returns for each request, until the process retires.
 pub(super) async fn serve<F: Future<Output = Page> + Send + 'static>(
-    listener: TcpListener,
+    listener: Arc<TcpListener>,
+    handover: &Handover,
     respond: impl Fn(Uri) -> F + Clone + Send + 'static,
 ) -> Infallible {
+    // The old process describes the proxy until this one has taken over.
+    handover.wait_for(|stage| stage != Stage::Starting).await;
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
+            biased;
+            () = handover.retired() => break,
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => drop(connections.spawn(serve_connection(stream, respond.clone()))),
@@ -38,6 +56,9 @@ pub(super) async fn serve<F: Future<Output = Page> + Send + 'static>(
             },
         }
     }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+    std::future::pending().await
 }
 
 async fn serve_connection<F: Future<Output = Page>>(stream: TcpStream, respond: impl Fn(Uri) -> F) {
