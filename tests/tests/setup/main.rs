@@ -26,6 +26,7 @@ mod planted;
 mod processes;
 mod quick_start;
 mod released;
+mod reload;
 mod secrets;
 mod teams;
 mod withdrawal;

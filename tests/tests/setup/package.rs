@@ -2,6 +2,7 @@
 
 mod changes;
 mod portable;
+mod reload;
 mod systemd;
 
 use product_tests::binary;
