@@ -40,6 +40,9 @@ pub(super) const HALF_FULL: u64 = MAX_STREAMS as u64 / 2;
 const REDIAL: Backoff = Backoff::from_millis(500, 8_000);
 /// The delays between spare dials, which look for further gateways behind a load balancer.
 const SPARE_DIAL: Backoff = Backoff::from_millis(500, 30_000);
+/// Number of dials without backoff for a stale tunnel. A gateway that reloads waits 25 s for its
+/// replacement, and a load balancer may send most dials elsewhere.
+const REPLACEMENT_DIALS: u32 = 50;
 
 /// Serves a stream from the peer, given the other end of the tunnel's socket.
 pub(crate) type OnStream = Arc<dyn Fn(Socket, SocketAddr) + Send + Sync>;
@@ -52,6 +55,7 @@ struct Demand {
     unmet: usize,
     /// `true` if a gateway's tunnels are all stale or busy.
     is_strained: bool,
+    has_stale_tunnel: bool,
 }
 
 impl State {
@@ -70,6 +74,9 @@ impl State {
         let demand = Demand {
             lacks_tunnels: self.lacks_tunnels(address),
             unmet: (self.gateway_count as usize).saturating_sub(met.len()),
+            has_stale_tunnel: self
+                .usable()
+                .any(|it| &*it.address == address && it.phase == Phase::Stale),
             is_strained: self
                 .usable()
                 .any(|it| &*it.address == address && self.needs_tunnel_to(it.gateway)),
@@ -103,7 +110,9 @@ impl SiteDialer {
                 Ok(false) | Err(_) => {}
             }
             let backoff = if demand.lacks_tunnels { REDIAL } else { SPARE_DIAL };
-            let delay = jitter(backoff.delay(retries), 0.75..1.0, rand::random());
+            let quick_dials = if demand.has_stale_tunnel { REPLACEMENT_DIALS } else { 0 };
+            let delay = backoff.delay(retries.saturating_sub(quick_dials));
+            let delay = jitter(delay, 0.75..1.0, rand::random());
             retries = retries.saturating_add(1);
 
             // A new reason to dial ends the delay, but never its first part.
