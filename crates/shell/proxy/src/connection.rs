@@ -48,6 +48,8 @@ pub(crate) struct ConnectionContext {
     pub(crate) tasks: TaskTracker,
     /// Tracks the accepted connections, which are a part of `tasks`.
     pub(crate) accepted: TaskTracker,
+    /// Tracks the HTTP connections that began during shutdown.
+    pub(crate) late_http: TaskTracker,
     /// Cancellation token that fires when shutdown begins.
     pub(crate) stopping: CancellationToken,
     /// Cancellation token that ends the background tasks, once no accepted connection needs them.

@@ -122,6 +122,7 @@ pub(crate) async fn serve(stream: Stream, context: HttpContext) {
 
 async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     let connections = &session.connections;
+    let _late = connections.stopping.is_cancelled().then(|| connections.late_http.token());
     let mut builder = auto::Builder::new(Executor::new(connections));
     // Reset an HTTP/1.0 connection that fails. A normal close marks the end of the body there, so a
     // truncated response would look complete.

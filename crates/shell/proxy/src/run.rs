@@ -33,6 +33,9 @@ use crate::{
 /// Time that a sidecar's last calls get after its upstream ports have closed. It is short, because
 /// the application's new calls are refused until the next process starts.
 const LAST_CALLS_TIMEOUT: Duration = Duration::from_millis(250);
+/// Further time for the HTTP requests among them. Unlike a refused request, one that is reset may
+/// have had an effect.
+const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time for which a retired process keeps its connections.
 pub const MAX_RETIREMENT: Duration = Duration::from_secs(3_600);
 /// Time for which a retired process keeps its tunnels usable, for the calls that it has accepted.
@@ -127,6 +130,7 @@ impl Proxy {
         } = self;
         let tasks = TaskTracker::new();
         let accepted = TaskTracker::new();
+        let late_http = TaskTracker::new();
         let force_close = CancellationToken::new();
         // The guard terminates all connections if this future is dropped before it completes.
         let _force_close_guard = force_close.clone().drop_guard();
@@ -137,6 +141,7 @@ impl Proxy {
             limits,
             tasks: tasks.clone(),
             accepted: accepted.clone(),
+            late_http: late_http.clone(),
             stopping: stop.clone(),
             draining: draining.clone(),
             force_close: force_close.clone(),
@@ -168,6 +173,8 @@ impl Proxy {
         tasks.close();
         if keeps_upstreams {
             let _ = timeout(LAST_CALLS_TIMEOUT, tasks.wait()).await;
+            late_http.close();
+            let _ = timeout(LAST_REQUESTS_TIMEOUT, late_http.wait()).await;
         } else {
             // Tunnels may still be delivering the data of connections that have ended.
             main.run_until(select(pin!(tasks.wait()), expired)).await;

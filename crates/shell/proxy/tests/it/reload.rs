@@ -1,4 +1,4 @@
-//! Tests of a proxy that takes over the sockets of another.
+//! Tests of a proxy that another process replaces.
 
 use std::time::Duration;
 
@@ -110,8 +110,8 @@ async fn only_the_owner_removes_a_socket_file() {
     assert!(!path.exists());
 }
 
-#[tokio::test]
-async fn idle_http_connection_of_a_retired_proxy_closes_with_its_next_response() {
+/// Returns a sidecar, the port of its HTTP upstream, and the listener of that upstream.
+async fn start_http_caller() -> (Sidecar, u16, TcpListener) {
     let home = Cluster::new("home");
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = free_port().await;
@@ -121,7 +121,12 @@ async fn idle_http_connection_of_a_retired_proxy_closes_with_its_next_response()
     // Without a setting that needs requests, an idle client would cause an upstream connection.
     http.normalization.get_or_insert_default().merge_slashes = true;
     public_chain(&mut plan).forwarding = Forwarding::Http(Box::new(http));
-    let old = Sidecar::start(plan, home.leaf("web"));
+    (Sidecar::start(plan, home.leaf("web")), port, application)
+}
+
+#[tokio::test]
+async fn idle_http_connection_of_a_retired_proxy_closes_with_its_next_response() {
+    let (old, port, application) = start_http_caller().await;
     let mut unused = Script::new(connect(port).await);
     let mut used = Script::new(connect(port).await);
     let is_last_response = async |client: &mut Script<_>| {
@@ -140,6 +145,25 @@ async fn idle_http_connection_of_a_retired_proxy_closes_with_its_next_response()
     assert!(is_last_response(&mut unused).await);
     drop((used, unused));
     with_timeout("the exit", old.task).await.unwrap();
+}
+
+#[tokio::test]
+async fn request_accepted_during_a_shutdown_outlasts_the_drain_timeout() {
+    let (web, port, application) = start_http_caller().await;
+    let mut clients = Vec::new();
+    let mut stop = Some(web.stop);
+    for _ in 0..2 {
+        let mut client = Script::new(connect(port).await);
+        client.get("/", "").await;
+        let mut server = Script::new(with_timeout("a call", application.accept()).await.unwrap().0);
+        server.head().await;
+        clients.push((client, server));
+        drop(stop.take());
+    }
+    skip(Duration::from_millis(10_500)).await;
+    let (client, server) = &mut clients[1];
+    server.respond(200, "").await;
+    assert!(client.head().await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test]
