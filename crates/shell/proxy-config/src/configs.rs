@@ -53,8 +53,9 @@ pub struct ProxyConfigs {
 struct Shared {
     cluster: ClusterClient,
     feeds: Arc<Feeds>,
+    /// Keyed by the proxy and its token's fingerprint.
     /// `None` if `acl.down_policy` grants nothing without a server.
-    retained: Option<Retained<ProxySource>>,
+    retained: Option<Retained<(ProxySource, Str)>>,
     tasks: TaskTracker,
     stopping: CancellationToken,
     statuses: Arc<StatusBoard>,

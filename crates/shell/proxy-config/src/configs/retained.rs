@@ -23,16 +23,19 @@ impl<K: PartialEq> Retained<K> {
     }
 
     /// Returns a future that runs `following` until it expires, or is released or displaced.
+    /// Expendable entries are displaced first.
     pub(super) fn insert<F: Future<Output = ()>>(
         &self,
         proxy: K,
+        is_expendable: fn(&K) -> bool,
         following: F,
     ) -> impl Future<Output = ()> + use<K, F> {
         let released = CancellationToken::new();
         let mut entries = self.0.lock();
         entries.retain(|(key, guard)| *key != proxy && !guard.token().is_cancelled());
         if entries.len() >= MAX_ENTRIES {
-            entries.pop_front();
+            let oldest = entries.iter().position(|(key, _)| is_expendable(key));
+            entries.remove(oldest.unwrap_or(0));
         }
         entries.push_back((proxy, released.clone().drop_guard()));
         async move {
@@ -57,11 +60,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn entry_lasts_until_it_is_displaced_replaced_released_or_expired() {
         let retained = Retained::new();
-        let entries = Vec::from_iter((0..=MAX_ENTRIES).map(|key| retained.insert(key, pending())));
-        let _replacement = retained.insert(1, pending());
-        retained.release(&2);
+        let entries = Vec::from_iter(
+            (0..=MAX_ENTRIES).map(|key| retained.insert(key, |it| *it == 2, pending())),
+        );
+        let _replacement = retained.insert(1, |_| false, pending());
+        retained.release(&3);
         let start = Instant::now();
-        for (entry, lifetimes) in entries.into_iter().zip([0, 0, 0, 1]) {
+        for (entry, lifetimes) in entries.into_iter().take(4).rev().zip([0, 0, 0, 1]) {
             entry.await;
             assert_eq!(Instant::now() - start, LIFETIME * lifetimes);
         }

@@ -148,7 +148,7 @@ impl ConfigWatch {
             && !was_authorized
             && let Some(retained) = &self.configs.shared.retained
         {
-            retained.release(&self.source);
+            retained.release(&self.retention_key());
         }
         match (&mut self.reporter, &result) {
             (Some(reporter), Ok(update)) => {
@@ -230,6 +230,10 @@ impl ConfigWatch {
         if let Some(reporter) = &self.reporter {
             reporter.record_rejection(resource_type, message);
         }
+    }
+
+    fn retention_key(&self) -> (ProxySource, Str) {
+        (self.source.clone(), self.assembly.subscriber().token().clone())
     }
 
     /// Keeps the feeds complete until the proxy is deregistered or its token is rejected.
@@ -369,8 +373,13 @@ impl Drop for ConfigWatch {
             ..*self
         };
         watch.assembly.subscriber().mark_retained();
-        let following =
-            retained.insert(self.source.clone(), Box::pin(watch.follow_without_proxy()));
+        // One token can define any number of unregistered proxies.
+        let is_inline = |key: &(ProxySource, Str)| matches!(key.0, ProxySource::Other(_));
+        let following = retained.insert(
+            watch.retention_key(),
+            is_inline,
+            Box::pin(watch.follow_without_proxy()),
+        );
         shared
             .tasks
             .spawn_on(shared.stopping.clone().run_until_cancelled_owned(following), &runtime);
