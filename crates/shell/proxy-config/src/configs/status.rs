@@ -111,7 +111,7 @@ struct Record {
     token: Str,
     /// The connected streams. The newest one describes the proxy.
     streams: BTreeMap<u64, Box<Progress>>,
-    /// The streams of processes that a reload has replaced. They only report calls.
+    /// The streams of processes that a reload has replaced. They report calls and removals.
     retired: BTreeMap<u64, Box<Progress>>,
     /// Set from the rejection of the proxy's token until a stream is authorized.
     is_denied: bool,
@@ -172,6 +172,8 @@ impl Record {
             None if status.connected_at.is_none() => status.state = ConfigState::NeverConnected,
             None => status.state = ConfigState::Disconnected,
         }
+        let retired = self.retired.values().map(|progress| progress.removals_index.unwrap_or(0));
+        status.removals_index = status.removals_index.map(|own| retired.fold(own, u64::min));
         let denial = self.denial.filter(|(_, until)| Instant::now() < *until);
         status.denied_stream = denial.map(|(reason, _)| reason);
         status.awaited_leaf = self.awaited_leaves.values().next_back().cloned();
@@ -219,6 +221,10 @@ impl StatusBoard {
         let Some(record) = records.by_proxy.get_mut(&ProxyKey::Local(proxy.clone())) else {
             return false;
         };
+        if record.acknowledge_retired(&ack) {
+            self.changed.notify_one();
+            return true;
+        }
         let was_frozen = record.is_frozen();
         if !record.streams.values_mut().any(|stream| stream.acknowledge(&ack, Instant::now())) {
             return false;

@@ -347,17 +347,27 @@ async fn silence_with_another_explanation_does_not_fail_the_check() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retired_process_reports_calls_but_decides_nothing() {
+async fn retired_process_reports_only_calls_and_removals() {
     let board = empty_board();
     let _current = configured(&board, 1);
-    assert!(acknowledge(&board, 1));
+    let enforce = |stream, index| {
+        let ack = Acknowledgement {
+            stream,
+            updates: 1,
+            removals_index: Some(index),
+            ..Default::default()
+        };
+        assert!(board.acknowledge(&id(), ack));
+        board.get(&id()).removals_index
+    };
+    enforce(1, 5);
     let before = board.get(&id());
     let mut retired = reconnect(&board, 2, "own");
     retired.ack_key = Some(2);
     retired.is_retired = true;
     retired.observe(&Update { plan: Some(Arc::new(plan(&[]))), ..Update::default() });
     retired.report(Delivery::Failed(Outcome::critical("broken".to_owned())));
-    assert!(!acknowledge(&board, 2));
+    assert_eq!([enforce(2, 4), enforce(2, 6)], [Some(4), Some(5)]);
     assert!(board.record_traffic(&ProxyKey::Local(id()), Some(2), Default::default()));
     retired.end(&rejected());
     assert_eq!(board.get(&id()), before);
