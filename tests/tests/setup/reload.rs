@@ -119,13 +119,18 @@ fn reload_loses_no_call_and_no_connection() {
         let last = host.ok(&reload(&web));
         let failures = failures_during(host, || {
             web.process().send_signal("TERM").unwrap();
+            poll::repeat_while(|| {
+                let is_served = host.get(9100, "/").is_ok();
+                let is_draining = first.is_open();
+                assert!(is_served || !is_draining, "a call was refused during the drain");
+                is_draining
+            });
             assert_eq!(web.wait().code, Some(0));
             host.start(WEB);
             wait_for_call(host, 9100);
         });
         let refused = failures.last().map_or(Duration::ZERO, |(at, _)| *at - failures[0].0);
         fs::write(measurement, format!("a restart refused calls for {refused:?}")).unwrap();
-        assert!(!first.is_open());
         host.fails(&format!("kill -0 {}", new_process(&last)));
 
         let session = Session::open(host, &application);

@@ -32,7 +32,8 @@ impl Process {
 
     pub(super) fn spawn(command: &mut Command) -> io::Result<Self> {
         let (channel, input) = Channel::pair()?;
-        let child = command.stdin(input).kill_on_drop(true).spawn();
+        // Ctrl-C must reach only the supervisor, which stops the processes in order.
+        let child = command.stdin(input).process_group(0).kill_on_drop(true).spawn();
         // The command's copy of the socket would hide the child's exit.
         command.stdin(Stdio::null());
         Ok(Self { channel, child: Some(child?) })

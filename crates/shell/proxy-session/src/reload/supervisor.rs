@@ -56,11 +56,16 @@ impl Supervisor {
             result = self.serve() => result?,
         }
         self.stopping.cancel();
-        for process in [self.current].into_iter().chain(self.candidate) {
+        if let Some(process) = self.candidate {
             self.retired.spawn(outlast(process, self.stopping.clone()));
         }
+        // Stop the active process last, because calls are refused from its exit until a restart.
+        let stopping = async {
+            self.retired.join_all().await;
+            outlast(self.current, self.stopping).await;
+        };
         tokio::select! {
-            _ = self.retired.join_all() => {}
+            () = stopping => {}
             () = interrupted() => {}
         }
         Ok(())
