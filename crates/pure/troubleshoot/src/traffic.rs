@@ -36,6 +36,10 @@ const MAX_SKEW: Duration = Duration::from_secs(5);
 /// Minimum number of failed calls for one proxy to mark the hop as failing although the other
 /// proxies' calls succeed.
 const MIN_CALLS: u64 = 3;
+/// Share of the calls from which an application's errors are an outage.
+const ERRORS_PERCENT: u64 = 25;
+/// Minimum number of failed calls for that share to be meaningful.
+const MIN_ERRORS: u64 = 5;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Assessment {
@@ -197,7 +201,14 @@ impl Assessment {
     /// Returns `true` if enough calls fail for an outage, and the next one is likely to.
     fn is_failing(&self) -> bool {
         self.state == FlowState::Failing
-            || (self.state == FlowState::ApplicationErrors && self.is_current && self.fails_most())
+            || (self.state == FlowState::ApplicationErrors
+                && self.is_current
+                && (self.fails_many() || self.fails_most()))
+    }
+
+    fn fails_many(&self) -> bool {
+        let failed = self.latest.failed();
+        failed >= MIN_ERRORS && failed.saturating_mul(100 / ERRORS_PERCENT) >= self.latest.calls
     }
 
     fn fails_most(&self) -> bool {

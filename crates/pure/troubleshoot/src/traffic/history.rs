@@ -4,21 +4,24 @@
 //! | --- | --- |
 //! | An episode that has ended | That of the latest calls |
 //! | One failed call | At most a warning, after a success or a pause |
+//! | Application errors and cancellations | That of the calls since they began, up to a minute |
 //! | Failures that recur | At least a warning, also between them |
 //! | Failures that persist between successes | That of the last minute |
 //! | Failures that no success has followed | Broken while calls are due, and later a warning |
 
 use std::{fmt, time::Duration};
 
-use model::mesh::traffic::{CURRENT_AGE, FailureHistory, Flow, FlowState, Reason, WINDOW};
+use model::mesh::traffic::{CURRENT_AGE, Counts, FailureHistory, Flow, FlowState, Reason, WINDOW};
 
-use super::{Assessment, Cause, Context, Hop, MIN_CALLS, intent::evaluate};
+use super::{Assessment, Cause, Context, Hop, MIN_CALLS, MIN_ERRORS, float, intent::evaluate};
 
 /// Number of episodes from which a pair can be broken while its latest calls succeed.
 const PERSISTENT_EPISODES: u32 = 5;
 /// Shares of failed calls from which recurring failures are reported, and persistent ones broken.
 const REPORTED_PERCENT: u64 = 1;
 const BROKEN_PERCENT: u64 = 5;
+/// Number of failures that a run of successes must have been due to contain, to show a repair.
+const MISSED_FAILURES: f64 = 8.0;
 
 /// The series of failures to which a verdict belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,7 @@ pub fn assess_with<'f>(
     let starts = series.iter().map(|(flow, it)| flow.last_call_age.saturating_add(it.length));
     let Some(start_age) = starts.max() else { return found };
     let count = series.iter().map(|(_, it)| it.counts.failed()).fold(0, u64::saturating_add);
+    found = since_start(&found, &series, start_age, &flows, context).unwrap_or(found);
     if let Some(longer) = intermittent(&found, &series, &flows, context) {
         let failures = Some(Failures { count, start_age, is_intermittent: true });
         return Assessment { failures, ..longer };
@@ -83,6 +87,81 @@ pub fn assess_with<'f>(
     let is_open = matches!(found.latest.main_reason(), Some(Reason::Stalled | Reason::Unanswered));
     found.is_at_most_warning |= count == 1 && !is_due && !is_open;
     found
+}
+
+/// Returns `true` for the failures that a working mesh also has, so that only their share counts.
+const fn is_tolerated(reason: Reason) -> bool {
+    matches!(reason, Reason::Application | Reason::Canceled)
+}
+
+/// Returns the verdict on `flows`, with the calls that `counts` selects in place of the latest.
+fn evaluate_over(
+    flows: &[(Hop, &Flow)],
+    context: &Context,
+    counts: impl Fn(&Flow) -> Counts,
+) -> Assessment {
+    let newest = flows.iter().map(|(_, flow)| flow.last_call_age).min().unwrap_or_default();
+    let widen = |&(hop, flow): &(Hop, &Flow)| {
+        let mut flow = Flow { latest: counts(flow), ..flow.clone() };
+        // An instance that no longer gets calls still explains the error responses of that period.
+        if flow.latest.main_reason() == Some(Reason::Application) && flow.last_call_age < WINDOW {
+            flow.last_call_age = newest;
+        }
+        (hop, flow)
+    };
+    let widened: Vec<(Hop, Flow)> = flows.iter().map(widen).collect();
+    evaluate(&Vec::from_iter(widened.iter().map(|(hop, flow)| (*hop, flow))), context)
+}
+
+/// Returns the verdict on the tolerated failures since their start, if it differs from `latest`.
+/// Their share among a few calls varies too much for a steady verdict.
+fn since_start(
+    latest: &Assessment,
+    series: &[(&Flow, &FailureHistory)],
+    start_age: Duration,
+    flows: &[(Hop, &Flow)],
+    context: &Context,
+) -> Option<Assessment> {
+    // The destination may not have reported yet that its application sent an error response.
+    let is_other = |it: &Reason| !is_tolerated(*it) && *it != Reason::ErrorResponse;
+    // The series may have begun with a stray failure, whose successes must not delay an outage.
+    let is_sudden = (latest.fails_most() && latest.latest.failed() >= 2 * MIN_ERRORS)
+        || series.iter().any(|(_, it)| it.consecutive >= MIN_ERRORS)
+        || (context.is_traced && latest.fails_most());
+    if latest.is_failing() && (is_sudden || latest.latest.failures.keys().any(is_other)) {
+        return None;
+    }
+    let longer = evaluate_over(flows, context, |flow| calls_since(flow, start_age));
+    let differs = if latest.is_failing() {
+        !longer.is_failing()
+    } else {
+        longer.is_failing() && longer.fails_many() && may_continue(latest, &longer)
+    };
+    (differs && is_tolerated(longer.cause?.reason)).then_some(longer)
+}
+
+/// Returns the recent calls of `flow` since its own failures began, or else since `start_age`.
+/// They include at least the latest ones.
+fn calls_since(flow: &Flow, start_age: Duration) -> Counts {
+    let counts = match flow.history.as_deref() {
+        Some(history) if history.counts.calls < flow.recent.calls => history.counts.clone(),
+        None if flow.latest.failed() == 0 && start_age < flow.period => {
+            let calls = flow.recent.calls.saturating_mul(start_age.as_secs());
+            Counts { calls: calls / flow.period.as_secs().max(1), ..Counts::default() }
+        }
+        _ => flow.recent.clone(),
+    };
+    if counts.calls > flow.latest.calls { counts } else { flow.latest.clone() }
+}
+
+/// Returns `true` unless the successes since the last failure are too many to be a coincidence.
+fn may_continue(latest: &Assessment, longer: &Assessment) -> bool {
+    let error_age = latest.last_error.as_ref().map_or(WINDOW, |error| error.age);
+    let pause = error_age.saturating_sub(latest.last_call_age.unwrap_or_default());
+    let run = float(latest.latest.calls).max(latest.rate * pause.as_secs_f64());
+    let failed = float(longer.latest.failed());
+    let earlier_successes = float(longer.latest.calls) - failed - run;
+    latest.latest.failed() > 0 || run * failed < MISSED_FAILURES * earlier_successes
 }
 
 /// Returns the verdict on a longer period, if the latest calls are too few to represent the pair.
@@ -111,22 +190,16 @@ fn intermittent(
     if is_outage || !(persists || recurs) {
         return None;
     }
-    let widen = |&(hop, flow): &(Hop, &Flow)| {
+    let mut found = evaluate_over(flows, context, |flow| {
         let earlier = flow.history.as_ref().filter(|it| it.recurs() && flow.recent.failed() == 0);
-        let counts = earlier.map_or(&flow.recent, |it| &it.counts);
-        (hop, Flow { latest: counts.clone(), ..flow.clone() })
-    };
-    let widened: Vec<(Hop, Flow)> = flows.iter().map(widen).collect();
-    let widened: Vec<(Hop, &Flow)> = widened.iter().map(|(hop, flow)| (*hop, flow)).collect();
-    let mut found = evaluate(&widened, context);
+        earlier.map_or(&flow.recent, |it| &it.counts).clone()
+    });
     // A rule decides alike each time, so its earlier denials say nothing about the next call.
     let cause = found.cause.filter(|it| !it.is_denial() && !it.may_be_ordinary())?;
     let percent = found.latest.failed().saturating_mul(100) / found.latest.calls.max(1);
     if !persists {
         found.state = found.state.min(FlowState::Degraded);
-    } else if percent >= BROKEN_PERCENT
-        && !matches!(cause.reason, Reason::Application | Reason::Canceled)
-    {
+    } else if percent >= BROKEN_PERCENT && !is_tolerated(cause.reason) {
         found.state = FlowState::Failing;
     }
     (percent >= REPORTED_PERCENT).then_some(found)

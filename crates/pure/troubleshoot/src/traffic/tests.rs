@@ -1,5 +1,7 @@
 //! Tests of the verdict on the flows of a pair.
 
+mod steady;
+
 use model::{
     PeerName,
     mesh::traffic::{Direction, FlowEnd, FlowKey, LastError},
@@ -48,6 +50,7 @@ fn destination_shows_who_sent_an_error_response() {
         (100, Reason::KeySet, 403, Status::Broken),
         (20, Reason::RequestTimeout, 504, Status::Broken),
         (20, Reason::Application, 500, Status::Warning),
+        (25, Reason::Application, 500, Status::Broken),
         (100, Reason::Application, 500, Status::Broken),
     ] {
         let found =

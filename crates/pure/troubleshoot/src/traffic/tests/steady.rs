@@ -1,0 +1,114 @@
+//! Tests that a steady fault has the same verdict in every second, and that its repair shows.
+
+use std::ops::Range;
+
+use mesh::traffic::{Batch, Window};
+
+use super::*;
+use crate::report::Status::{Broken, Warning};
+
+/// The seconds of a run in which the fault exists.
+const FAULT: Range<usize> = 100..400;
+/// The part of it after the 30 s for which a deployment waits.
+const SETTLED: Range<usize> = FAULT.start + 30..FAULT.end;
+const END: usize = FAULT.end + 120;
+
+/// The reports of one second.
+struct Second {
+    source: Batch,
+    /// A gateway that passes TLS through to a peer, and so knows no source.
+    gateway: Batch,
+    instances: [Batch; 2],
+}
+
+/// Returns the verdict in each second of a run.
+fn run(is_http: bool, mut step: impl FnMut(usize, &mut Second)) -> Vec<Assessment> {
+    let hops = [Hop::Source, Hop::Gateway, Hop::Destination, Hop::Destination];
+    let mut windows = hops.map(|hop| (hop, Window::default()));
+    let batch = || Batch { coverage: Coverage::FULL, ..Batch::new(healthy().key, is_http) };
+    let destination = Some(FlowEnd::new(&"east".into(), "default", "default", "api"));
+    let relayed = FlowKey { direction: Direction::Inbound, source: None, destination };
+    let verdict = |at: usize| {
+        let gateway = Batch { key: relayed.clone(), is_http: false, ..batch() };
+        let mut second = Second { source: batch(), gateway, instances: [batch(), batch()] };
+        step(at, &mut second);
+        let now = Duration::from_secs(at.try_into().unwrap());
+        let batches = [second.source, second.gateway].into_iter().chain(second.instances);
+        let mut flows = Vec::new();
+        for ((hop, window), batch) in windows.iter_mut().zip(batches) {
+            window.record([batch], now);
+            flows.extend(window.traffic(now).flows.into_iter().map(|flow| (*hop, flow)));
+        }
+        assess(flows.iter().map(|(hop, flow)| (*hop, flow)))
+    };
+    (0..END).map(verdict).collect()
+}
+
+fn error(reason: Reason) -> Option<LastError> {
+    flow(1, reason, 503).last_error
+}
+
+impl Second {
+    /// Adds a call to the first instance, or one that fails at the second.
+    fn call(&mut self, failure: Option<Reason>) {
+        let effect = |it| if it == Reason::Application { Reason::ErrorResponse } else { it };
+        self.source.add(1, None, failure.map(effect).and_then(error));
+        self.instances[usize::from(failure.is_some())].add(1, None, failure.and_then(error));
+    }
+}
+
+/// Returns a seeded generator that yields `true` with a probability of `percent`.
+fn random(mut state: u64, percent: u64) -> impl FnMut() -> bool {
+    move || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 33) % 100 < percent
+    }
+}
+
+#[track_caller]
+fn expect(all: &[Assessment], seconds: Range<usize>, allowed: &[Status], case: &str) {
+    for at in seconds {
+        assert!(allowed.contains(&all[at].status()), "{case}, second {at}: {:?}", all[at]);
+    }
+}
+
+#[test]
+fn random_errors_and_cancellations_are_broken_from_a_quarter_of_the_calls() {
+    for (reason, rate, percent, allowed, recovery) in [
+        (Reason::Application, 10, 100, &[Broken][..], 4),
+        (Reason::Application, 10, 49, &[Broken], 4),
+        (Reason::Application, 10, 35, &[Broken], 20),
+        (Reason::Application, 2, 49, &[Broken], 30),
+        (Reason::Application, 10, 15, &[Warning, Status::Ok], 0),
+        (Reason::Application, 2, 10, &[Warning, Status::Ok], 0),
+        (Reason::Canceled, 10, 35, &[Broken], 20),
+        (Reason::Canceled, 10, 15, &[Warning, Status::Ok], 0),
+    ] {
+        for seed in 1..=3 {
+            let mut fails = random(seed, percent);
+            let all = run(true, |at, second| {
+                for _ in 0..rate {
+                    second.call((fails() && FAULT.contains(&at)).then_some(reason));
+                }
+            });
+            let case = format!("{percent}% {reason} at {rate} a second, seed {seed}");
+            expect(&all, SETTLED, allowed, &case);
+            expect(&all, FAULT.end + recovery..END, &[Warning, Status::Ok], &case);
+            expect(&all, END - 10..END, &[Status::Ok], &case);
+        }
+    }
+}
+
+#[test]
+fn earlier_stray_errors_do_not_delay_an_outage() {
+    for (reason, failed) in [(Reason::Application, 10), (Reason::Canceled, 10), (Reason::Reset, 2)]
+    {
+        let all = run(true, |at, second| {
+            second.call((at % 10 == 0).then_some(Reason::Application));
+            for call in 0..10 {
+                second.call((call < failed && FAULT.contains(&at)).then_some(reason));
+            }
+        });
+        expect(&all, FAULT.start + 4..FAULT.end, &[Broken], &reason.to_string());
+    }
+}
