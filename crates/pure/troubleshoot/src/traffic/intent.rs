@@ -4,7 +4,7 @@
 use model::mesh::traffic::{CURRENT_AGE, Counts, Flow, FlowEnd, FlowState, LATEST_PERIOD, Reason};
 use state::query::LeaderView;
 
-use super::{Assessment, Cause, Hop, MIN_CALLS, combine, is_wait, lacks_data_timing};
+use super::{Assessment, Cause, Hop, MAX_SKEW, MIN_CALLS, combine, is_wait, lacks_data_timing};
 
 /// Minimum number of stray calls in a minute, and their minimum share, for a finding.
 const MIN_STRAY_CALLS: u64 = 5;
@@ -54,18 +54,31 @@ pub(super) fn evaluate(flows: &[(Hop, &Flow)], context: &Context) -> Assessment 
     found
 }
 
-/// Returns `true` if a peer's calls fail only for what the peer does, which is no outage here.
+/// Returns `true` if a peer's calls fail only for what the peer does, which is no outage here. Its
+/// requests can also provoke the errors of an application.
 fn is_caused_by_peer(found: &Assessment, flows: &[(Hop, &Flow)]) -> bool {
-    use Reason::{CallerTls, Canceled, HostRemoved, InvalidRequest, NoRoute, RateLimited};
+    use Reason::{
+        Application, CallerTls, Canceled, HostRemoved, InvalidRequest, NoRoute, RateLimited,
+    };
     let is_callers = |cause: Cause| {
         cause.is_denial()
             || matches!(
                 cause.reason,
-                CallerTls | Canceled | HostRemoved | InvalidRequest | NoRoute | RateLimited
+                Application
+                    | CallerTls
+                    | Canceled
+                    | HostRemoved
+                    | InvalidRequest
+                    | NoRoute
+                    | RateLimited
             )
     };
     let fails_otherwise = |cause: Cause| {
-        flows.get(cause.flow).is_some_and(|&(_, flow)| {
+        let max_age = found.last_call_age.unwrap_or_default().saturating_add(MAX_SKEW);
+        let others = flows.iter().filter(|(hop, flow)| {
+            *hop == cause.hop && flow.key.source.is_some() && flow.last_call_age <= max_age
+        });
+        others.chain(flows.get(cause.flow)).any(|&(_, flow)| {
             let mut rest = flow.clone();
             rest.latest
                 .failures

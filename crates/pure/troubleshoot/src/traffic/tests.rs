@@ -136,12 +136,16 @@ fn denied_peer_is_a_warning_at_the_cluster_that_it_calls() {
         (Reason::Denied, Status::Warning),
         (Reason::InvalidRequest, Status::Warning),
         (Reason::Canceled, Status::Warning),
+        (Reason::Application, Status::Warning),
         (Reason::HostRemoved, Status::Warning),
         (Reason::ConnectFailed, Status::Broken),
     ] {
         let mut calls = flow(100, reason, 403);
         calls.key.source = Some(FlowEnd::new(&"west".into(), "default", "default", "web"));
         assert_eq!(assess_with([(Hop::Destination, &calls)], &context).status(), expected);
+        let other = Flow { key: calls.key.clone(), ..flow(50, Reason::Reset, 503) };
+        let both = [(Hop::Destination, &calls), (Hop::Destination, &other)];
+        assert_eq!(assess_with(both, &context).status(), Status::Broken, "{reason}");
         calls.latest.failures = [(reason, 70), (Reason::Reset, 30)].into();
         assert_eq!(assess_with([(Hop::Destination, &calls)], &context).status(), Status::Broken);
     }

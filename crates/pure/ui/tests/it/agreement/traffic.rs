@@ -55,7 +55,13 @@ fn both_clusters_agree_on_calls_that_reach_the_destination() {
         let (subject, facts) = facts(&exporter, false);
         let at_exporter = [traced(subject, facts, None), topology(&exporter, INBOUND, false)];
         let sent = seen(Outbound, ["web", "ams1/api"], ErrorResponse);
-        assert_eq!([at_exporter, at_importer(&exporter, sent)], [[status; 2]; 2], "{case:?}");
+        // A peer's requests can provoke the application's errors. A trace is about that very call.
+        let shown = if reason == Application { Warning } else { status };
+        assert_eq!(
+            [at_exporter, at_importer(&exporter, sent)],
+            [[status, shown], [status; 2]],
+            "{case:?}"
+        );
     }
 }
 
