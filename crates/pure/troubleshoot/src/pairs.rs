@@ -401,9 +401,18 @@ impl Query for TrafficQuery {
         let explained =
             known.filter_map(|it| Some((it.pair.1.clone()?, it.status() != Status::Ok)));
         let explained: BTreeSet<(FlowEnd, bool)> = explained.collect();
+        let endpoints = |verdict: &Verdict<'_>| -> BTreeSet<_> {
+            let dials = verdict.assessment.failed_dials.iter();
+            dials.map(|it| (verdict.pair.1.clone(), it.endpoint.clone())).collect()
+        };
+        let listed = verdicts.iter().filter(|it| it.pair.0.is_some() && it.status() != Status::Ok);
+        let named: BTreeSet<_> = listed.flat_map(endpoints).collect();
         verdicts.retain(|verdict| {
             let is_listed = match &verdict.pair {
                 (Some(_), _) => true,
+                (None, Some(_)) if verdict.assessment.is_about_endpoints() => {
+                    !endpoints(verdict).is_subset(&named)
+                }
                 // The failures of unknown sources are probably those that a known source reports.
                 // A deliberate denial explains only the connections that a gateway saw reset.
                 (None, Some(destination)) => {

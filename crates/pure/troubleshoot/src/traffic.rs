@@ -8,6 +8,7 @@
 //! gets. It often sees only an effect, such as status 503 or a closed connection. The later hops
 //! then supply the reason, and show whether the application or a proxy sent an error response.
 
+mod avoided;
 mod cause;
 mod history;
 mod intent;
@@ -68,7 +69,10 @@ pub struct Assessment {
     pub is_harmless: bool,
     /// A node that made calls, and whose reports are no longer current.
     pub stale_node: Option<NodeName>,
+    /// The endpoints that the proxies on the path avoid.
     pub failed_dials: Vec<FailedDial>,
+    /// `true` if the source keeps one of them ejected for its HTTP errors.
+    pub keeps_ejected: bool,
     pub slowdown: Option<Slowdown>,
     /// The faults that at least one hop would observe.
     pub coverage: Coverage,
@@ -154,6 +158,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
         is_current,
         ..Assessment::default()
     }
+    .with_avoided(flows)
 }
 
 impl Default for Assessment {
@@ -175,6 +180,7 @@ impl Default for Assessment {
             is_harmless: false,
             stale_node: None,
             failed_dials: Vec::new(),
+            keeps_ejected: false,
             slowdown: None,
             coverage: Coverage::FULL,
             failures: None,
@@ -189,6 +195,8 @@ impl Assessment {
     pub fn status(&self) -> Status {
         match self.state {
             _ if self.stale_node.is_some() => Status::Unknown,
+            _ if self.keeps_ejected => Status::Broken,
+            _ if self.is_about_endpoints() => Status::Warning,
             _ if self.is_harmless => Status::Ok,
             FlowState::Succeeding if self.has_mostly_client_errors() => Status::Warning,
             FlowState::Idle | FlowState::Succeeding => Status::Ok,
@@ -306,6 +314,9 @@ impl Assessment {
         if let Some(node) = &self.stale_node {
             return format!("the calls on node {node} are unknown: its reports have stopped");
         }
+        if let Some(avoided) = self.avoided().filter(|_| self.is_about_endpoints()) {
+            return avoided.summary;
+        }
         if let Some(cause) = self.cause {
             let outcome = match self.latest.failed() {
                 _ if self.is_denied_on_purpose() => format!("a rule rejects the {calls}"),
@@ -322,11 +333,6 @@ impl Assessment {
             let status = last.and_then(|it| it.http_status).filter(|it| (400..500).contains(it));
             let status = status.map(|it| format!(", most recently {it}")).unwrap_or_default();
             return format!("the application answers {share} with a 4xx status{status}");
-        }
-        if !self.failed_dials.is_empty() {
-            let dials =
-                self.failed_dials.iter().map(|it| format!("{} ({})", it.endpoint, it.reason));
-            return format!("dials to {} fail", Vec::from_iter(dials).join(", "));
         }
         if let Some(Slowdown { usual, current }) = self.slowdown {
             let [usual, current] = [usual, current].map(|it| Duration::from_micros(it.into()));
@@ -412,7 +418,7 @@ impl<'f> Sum<'f> {
                     let dials = &mut sum.total.failed_dials;
                     if dials.iter().all(|it| it.endpoint != dial.endpoint) {
                         dials.push(dial.clone());
-                        dials.truncate(Flow::MAX_FAILED_DIALS);
+                        dials.truncate(avoided::MAX_NAMED);
                     }
                 }
                 sum.current.push(*seen);

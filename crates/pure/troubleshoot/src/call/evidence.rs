@@ -65,6 +65,11 @@ pub fn is_unexplained(finding: &Finding) -> bool {
     matches!(finding.code, Code::DestinationClosed | Code::ReachNoHandshake)
 }
 
+fn is_failed_dial(finding: &Finding) -> bool {
+    finding.is_broken()
+        && matches!(finding.code, Code::ReachFailed | Code::ReachTimeout | Code::ReachNoHandshake)
+}
+
 impl Evidence {
     pub fn assess(&self) -> Assessment {
         let later = self.destinations.iter().flat_map(|(_, facts)| facts.flows());
@@ -125,8 +130,16 @@ impl Evidence {
             findings.extend((Status::of(&findings) != Status::Broken).then_some(cause));
         }
         confirm_bind_address(&mut findings);
+        // The trace also dials the endpoints that the proxies avoid.
+        let is_bypassed = seen.is_about_endpoints()
+            && seen.is_succeeding_now()
+            && !self.exchange.as_ref().is_some_and(Exchange::has_failed);
+        let bypassed = findings.pop_if(|last| is_bypassed && is_failed_dial(last));
         if let Some(last) = findings.last_mut().filter(|last| last.is_broken()) {
             self.revise(last, &seen);
+            if let Some(avoided) = seen.avoided() {
+                last.absorb("Also", &avoided);
+            }
             return findings;
         }
         if let Some(untested) = findings.iter_mut().find(|it| it.code == Code::ReachOtherNode)
@@ -135,6 +148,10 @@ impl Evidence {
             *untested = tested;
         }
         let mut verdict = self.verdict(&seen, &findings);
+        if let Some(hop) = bypassed {
+            verdict.absorb("In this trace", &hop);
+            verdict.evidence.extend(hop.evidence);
+        }
         // Drop the suspected causes once the calls succeed or show the real one. A JWT rule or an
         // extension that does reject them stays, because its finding describes it.
         let is_real = |it: Cause| !matches!(it.reason, Reason::JwtRejected | Reason::Extension);
@@ -157,7 +174,12 @@ impl Evidence {
         match self.exchange.as_ref().map(|it| it.finding(&self.settings)) {
             // The operator asked for this request, so its failure breaks the verdict even if most
             // other calls succeed.
-            Some(sent) if sent.is_broken() && seen.cause.is_some() && seen.is_now() => {
+            Some(sent)
+                if sent.is_broken()
+                    && seen.cause.is_some()
+                    && seen.is_now()
+                    && !seen.is_about_endpoints() =>
+            {
                 verdict.set_status(Status::Broken);
                 verdict.evidence.insert(0, format!("{}.", sent.summary));
             }
@@ -221,7 +243,7 @@ impl Evidence {
     /// Returns the finding that every command has for the calls, revised by what this trace saw.
     fn verdict(&self, seen: &Assessment, earlier: &[Finding]) -> Finding {
         let mut finding = explain(seen, &self.destinations, &self.settings);
-        let Some(cause) = seen.cause else {
+        let Some(cause) = seen.cause.filter(|_| !seen.is_about_endpoints()) else {
             finding.evidence.extend(seen.blind_spots());
             let listener =
                 self.listener.iter().filter(|_| !seen.is_now() && self.exchange.is_none());

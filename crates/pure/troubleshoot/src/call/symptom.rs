@@ -25,7 +25,12 @@ pub fn explain(
     destinations: &[(Subject, Facts)],
     settings: &Settings,
 ) -> Finding {
-    let finding = match seen.cause {
+    let avoided =
+        seen.avoided().filter(|_| seen.stale_node.is_none() && seen.status() != Status::Ok);
+    if let Some(finding) = avoided.clone().filter(|_| seen.is_about_endpoints()) {
+        return finding.with_status(seen.status());
+    }
+    let mut finding = match seen.cause {
         _ if seen.stale_node.is_some() => Finding::new(Code::TrafficStale, seen.summary()),
         _ if seen.state == FlowState::Idle => {
             Finding::new(Code::TrafficIdle, "no recent calls were seen")
@@ -34,9 +39,11 @@ pub fn explain(
         Some(cause) => failure(seen, cause, destinations, settings)
             .effect(seen.count_failures().unwrap_or_default()),
         None if seen.has_mostly_client_errors() => client_errors(seen, destinations, settings),
-        None if seen.failed_dials.is_empty() => Finding::new(Code::TrafficSlow, seen.summary()),
-        None => Finding::new(Code::TrafficFailedDials, seen.summary()),
+        None => Finding::new(Code::TrafficSlow, seen.summary()),
     };
+    if let Some(avoided) = avoided {
+        finding.absorb("Also", &avoided);
+    }
     finding.with_status(seen.status())
 }
 

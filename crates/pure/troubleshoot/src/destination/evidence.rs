@@ -134,7 +134,7 @@ impl Observer<'_, '_> {
         let flows = traffic.flows.into_iter().filter(|flow| {
             let is_wanted = match &flow.key.source {
                 Some(source) => source.matches(self.source),
-                None => is_admitted && flow.latest.failed() > 0,
+                None => is_admitted && (flow.latest.failed() > 0 || !flow.failed_dials.is_empty()),
             };
             let is_to_service = match &flow.key.destination {
                 Some(destination) => destination.matches(&end),

@@ -63,7 +63,12 @@ impl Observations {
     }
 
     pub(super) fn restricted(&self) -> Self {
-        let listed = self.listed.iter().take(MAX_LISTED).map(Observation::restricted).collect();
+        // A flow with neither a source nor a failure is listed only for its avoided endpoints.
+        let listed = self
+            .listed
+            .iter()
+            .filter(|it| it.flow.key.source.is_some() || it.flow.latest.failed() > 0);
+        let listed = listed.take(MAX_LISTED).map(Observation::restricted).collect();
         Self { is_complete: self.is_complete, listed }
     }
 }

@@ -154,8 +154,15 @@ impl Verdict<'_> {
         }
         let destinations = self.destinations(reader, leader);
         let mut finding = explain(seen, &destinations, &self.settings(reader));
-        let hop = seen.cause.map_or(Hop::Source, |cause| cause.hop);
-        if let Some((proxy, node)) = self.all.witnesses.get(&(self.pair.clone(), hop)) {
+        let witness = |pair: Pair, hop| self.all.witnesses.get(&(pair, hop));
+        let witness = if seen.is_about_endpoints() {
+            witness(self.pair.clone(), Hop::Source)
+                .or_else(|| witness(self.pair.clone(), Hop::Gateway))
+                .or_else(|| witness((None, self.pair.1.clone()), Hop::Gateway))
+        } else {
+            witness(self.pair.clone(), seen.cause.map_or(Hop::Source, |cause| cause.hop))
+        };
+        if let Some((proxy, node)) = witness {
             finding.evidence.insert(0, format!("Seen by {proxy} on node {node}."));
             let gateways = self.pair.0.as_ref().map(|end| reader.mesh_gateways(&end.partition));
             finding = name_hosts(finding, seen, node, &gateways.unwrap_or_default());

@@ -201,7 +201,9 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
         Status::Broken => Broken,
         status => state_of(call, status),
     };
+    let code = recent.cause.as_ref().map(|it| &it.code);
     let label = match recent.state {
+        _ if matches!(code, Some(Code::TrafficEjected | Code::TrafficFailedDials)) => "Rerouted",
         FlowState::ApplicationErrors | FlowState::Succeeding => "App errors",
         FlowState::FailedEarlier => "Failed earlier",
         FlowState::Degraded => "Some fail",

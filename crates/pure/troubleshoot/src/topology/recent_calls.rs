@@ -189,7 +189,7 @@ impl<'l> FlowIndex<'l> {
         // link is a failover that gets no calls.
         let is_standby = matches!(link.origin, Origin::Failover(_)) && !has_arrived;
         let fails = |other: &ServiceRef| self.arrivals(reader, link, other).0.cause.is_some();
-        let fails_here = sent.cause.is_some()
+        let fails_here = (sent.cause.is_some() || sent.is_about_endpoints())
             && !is_standby
             && (arrived.cause.is_some() || !link.other_targets().any(fails));
         let is_only = link.other_targets().next().is_none();

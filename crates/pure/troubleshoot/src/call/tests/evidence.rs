@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     ConfigEntry,
-    mesh::traffic::{Flow, Reason},
+    mesh::traffic::{FailedDial, Flow, Reason},
 };
 use proptest::proptest;
 use serde_json::json;
@@ -40,6 +40,22 @@ fn broken_hop_stays_the_only_cause_unless_calls_succeed_now() {
     ] {
         let found = conclude(flow, Finding::new(Code::decode(code), ""));
         assert_eq!((codes(&found), Status::of(&found)), (vec![code], status));
+    }
+}
+
+#[test]
+fn failed_dial_is_a_warning_only_while_calls_succeed_elsewhere() {
+    let dial =
+        FailedDial { endpoint: "10.0.0.3:1".into(), reason: Reason::ConnectTimeout, count: 1 };
+    for (calls, hop, status) in [
+        (healthy(), Code::ReachTimeout, Status::Warning),
+        (healthy(), Code::IntentionDenied, Status::Unknown),
+        (aged(healthy(), 9), Code::ReachTimeout, Status::Broken),
+        (flow(50, Reason::ConnectTimeout, 503), Code::ReachTimeout, Status::Broken),
+    ] {
+        let found = conclude(Flow { failed_dials: vec![dial.clone()], ..calls }, hop.into());
+        assert_eq!(Status::of(&found), status, "{found:?}");
+        assert!(format!("{found:?}").contains("10.0.0.3:1"), "{found:?}");
     }
 }
 

@@ -5,13 +5,17 @@ use std::ops::Range;
 use mesh::traffic::{Batch, Window};
 
 use super::*;
-use crate::report::Status::{Broken, Warning};
+use crate::{
+    pairs::{Settings, explain},
+    report::Status::{Broken, Warning},
+};
 
 /// The seconds of a run in which the fault exists.
 const FAULT: Range<usize> = 100..400;
 /// The part of it after the 30 s for which a deployment waits.
 const SETTLED: Range<usize> = FAULT.start + 30..FAULT.end;
 const END: usize = FAULT.end + 120;
+const AVOIDED: &str = "10.0.0.3:21000";
 
 /// The reports of one second.
 struct Second {
@@ -110,5 +114,76 @@ fn earlier_stray_errors_do_not_delay_an_outage() {
             }
         });
         expect(&all, FAULT.start + 4..FAULT.end, &[Broken], &reason.to_string());
+    }
+}
+
+/// Reports [`AVOIDED`] during the fault, with `count` new failures.
+fn avoid(batch: &mut Batch, at: usize, reason: Reason, count: u64) {
+    if FAULT.contains(&at) {
+        batch.add_failed_dial(AVOIDED.into(), reason, count);
+    } else if at == FAULT.end {
+        batch.reached.push(AVOIDED.into());
+    }
+}
+
+fn finding(seen: &Assessment) -> Finding {
+    explain(seen, &[], &Settings::default())
+}
+
+#[test]
+fn instance_that_stays_ejected_is_broken_between_its_trials() {
+    for (rate, interval) in [(1, 10), (10, 10), (10, 25), (100, 25)] {
+        let all = run(true, |at, second| {
+            let is_trial = FAULT.contains(&at) && (at - FAULT.start).is_multiple_of(interval);
+            for call in 0..rate {
+                second.call((is_trial && call == 0).then_some(Reason::Application));
+            }
+            avoid(&mut second.source, at, Reason::ErrorResponse, is_trial.into());
+        });
+        let case = format!("{rate} calls a second, a trial every {interval} s");
+        expect(&all, FAULT.start..FAULT.start + interval, &[Warning], &case);
+        expect(&all, FAULT.start + interval..FAULT.end, &[Broken], &case);
+        for found in all[FAULT].iter().map(finding) {
+            assert!(
+                found.code == Code::TrafficEjected && found.summary.contains(AVOIDED),
+                "{found:?}"
+            );
+        }
+        expect(&all, FAULT.end..END, &[Warning, Status::Ok], &case);
+        expect(&all, FAULT.end + 60..END, &[Status::Ok], &case);
+    }
+}
+
+#[test]
+fn avoided_endpoint_is_a_named_warning_with_the_remedy_for_its_reason() {
+    for (hop, reason, advice) in [
+        (Hop::Source, Reason::ConnectFailed, "a proxy listens"),
+        (Hop::Source, Reason::Tls, "certificate"),
+        (Hop::Source, Reason::Reset, "resets"),
+        (Hop::Gateway, Reason::ConnectTimeout, "frozen"),
+        (Hop::Gateway, Reason::ErrorResponse, "roll it back"),
+    ] {
+        let all = run(true, |at, second| {
+            second.call(None);
+            second.gateway.add(1, None, None);
+            let batch = if hop == Hop::Source { &mut second.source } else { &mut second.gateway };
+            avoid(batch, at, reason, 1);
+        });
+        expect(&all, FAULT, &[Warning], advice);
+        expect(&all, FAULT.end..END, &[Status::Ok], advice);
+        let found = finding(&all[SETTLED.start]);
+        assert!(found.summary.contains(AVOIDED) && found.remedy.text.contains(advice), "{found:?}");
+    }
+}
+
+#[test]
+fn avoided_endpoint_hides_no_failing_calls() {
+    for reason in [Reason::Application, Reason::Reset] {
+        let all = run(true, |at, second| {
+            second.call(Some(reason));
+            avoid(&mut second.source, at, Reason::ErrorResponse, 0);
+        });
+        expect(&all, FAULT, &[Broken], &reason.to_string());
+        assert!(finding(&all[SETTLED.start]).evidence.concat().contains(AVOIDED));
     }
 }

@@ -77,6 +77,16 @@ fn both_let_the_calls_overrule_the_peers_prediction() {
 }
 
 #[test]
+fn both_report_an_avoided_endpoint() {
+    for (reason, status) in [(ConnectFailed, Warning), (ErrorResponse, Broken)] {
+        let mut sent = flow(Outbound, ["web", "ams1/api"], &[]);
+        let endpoint = "10.0.0.3:21000".into();
+        sent.failed_dials.push(model::mesh::traffic::FailedDial { endpoint, reason, count: 2 });
+        assert_eq!(at_importer(&cluster(|_| {}), sent), [status; 2], "{reason}");
+    }
+}
+
+#[test]
 fn deliberate_denial_of_a_peer_is_ok_and_labeled() {
     let mut sample = cluster(|it| it.write_config_entry(&intention("deny")));
     let failures = [(model::mesh::traffic::Reason::Denied, 100)];

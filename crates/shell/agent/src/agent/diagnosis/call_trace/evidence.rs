@@ -178,7 +178,8 @@ async fn local_gateway_flows(tracer: &mut Tracer<'_>) -> Vec<Flow> {
     let names: BTreeSet<_> = gateways.iter().map(|it| it.service.service.clone()).collect();
     let is_relevant = |flow: &Flow| {
         let affects_all = flow.latest.failed_for(Reason::FileLimit) > 0;
-        is_not_forwarded(flow) && (affects_all || leads_to(flow, &ends))
+        (is_not_forwarded(flow) || !flow.failed_dials.is_empty())
+            && (affects_all || leads_to(flow, &ends))
     };
     let mut found = Vec::new();
     for name in names {

@@ -1,0 +1,106 @@
+//! The endpoints that the proxies on a pair's path avoid, and their part in its verdict.
+
+use model::mesh::traffic::{FailedDial, Flow, FlowEnd, FlowState, Reason};
+
+use super::{Assessment, Hop};
+use crate::report::{Code, Finding};
+
+/// Maximum number of endpoints that the verdict on one pair names.
+pub(super) const MAX_NAMED: usize = 16;
+/// Number of failures from which an ejection lasts: its start, and one trial call.
+const LASTING_COUNT: u64 = 2;
+
+/// Returns `true` if the endpoint accepts connections, and is avoided for its responses.
+fn is_ejected(dial: &FailedDial) -> bool {
+    dial.reason == Reason::ErrorResponse
+}
+
+/// Returns `true` unless `flow` is that of a gateway which the calls of `flows` do not pass.
+fn is_on_path(flow: &Flow, flows: &[(Hop, &Flow)]) -> bool {
+    let mut ends = flows.iter().flat_map(|(_, it)| &it.key.source).chain(&flow.key.destination);
+    flow.key.source.is_some() || ends.any(|end: &FlowEnd| !end.peer.is_local())
+}
+
+impl Assessment {
+    /// Adds the endpoints that mesh gateways avoid, which do not know the source of every call, and
+    /// notes the ejections that last.
+    pub(super) fn with_avoided(mut self, flows: &[(Hop, &Flow)]) -> Self {
+        for &(hop, flow) in flows.iter().filter(|(_, flow)| flow.is_current()) {
+            if hop == Hop::Gateway && is_on_path(flow, flows) {
+                self.failed_dials.extend_from_slice(&flow.failed_dials);
+            }
+            // A proxy drops an instance whose check fails, so this one's check passes.
+            self.keeps_ejected |= hop == Hop::Source
+                && flow.failed_dials.iter().any(|it| is_ejected(it) && it.count >= LASTING_COUNT);
+        }
+        let key = |it: &FailedDial| (!is_ejected(it), it.endpoint.clone());
+        self.failed_dials.sort_by_key(key);
+        self.failed_dials.dedup_by_key(|it| key(it));
+        self.failed_dials.truncate(MAX_NAMED);
+        if !self.failed_dials.is_empty() {
+            self.state = self.state.max(FlowState::Degraded);
+        }
+        self
+    }
+
+    /// Returns `true` if the avoided endpoints, and not the failed calls, decide the status.
+    pub(crate) fn is_about_endpoints(&self) -> bool {
+        let is_failing = self.is_failing() && !self.is_at_most_warning;
+        let has_errors = self.cause.is_some() || self.has_mostly_client_errors();
+        let is_trial = |reason| matches!(reason, Reason::Application | Reason::ErrorResponse);
+        let has_only_trials = self.failed_dials.iter().any(is_ejected)
+            && self.cause.is_some_and(|cause| is_trial(cause.reason));
+        !self.failed_dials.is_empty()
+            && if self.is_harmless {
+                // Refused and stray connections can be the very dials that have failed.
+                self.keeps_ejected
+                    || self.failed_dials.iter().any(|it| it.reason == Reason::ConnectTimeout)
+            } else {
+                !is_failing && (self.keeps_ejected || has_only_trials || !has_errors)
+            }
+    }
+
+    /// Returns the finding that names the avoided endpoints, with a remedy for each reason.
+    pub(crate) fn avoided(&self) -> Option<Finding> {
+        let (ejected, unreachable): (Vec<_>, Vec<_>) =
+            self.failed_dials.iter().partition(|it| is_ejected(it));
+        let code = if ejected.is_empty() { Code::TrafficFailedDials } else { Code::TrafficEjected };
+        let mut parts = Vec::new();
+        if !ejected.is_empty() {
+            let names = Vec::from_iter(ejected.iter().map(|it| &*it.endpoint)).join(", ");
+            parts.push(format!("calls avoid {names} after repeated HTTP errors"));
+        }
+        if !unreachable.is_empty() {
+            let names = unreachable.iter().map(|it| format!("{} ({})", it.endpoint, it.reason));
+            parts.push(format!("dials to {} fail", Vec::from_iter(names).join(", ")));
+        }
+        let mut remedies = Vec::new();
+        for text in self.failed_dials.iter().map(|it| remedy(it.reason)) {
+            if !remedies.contains(&text) {
+                remedies.push(text);
+            }
+        }
+        (!parts.is_empty())
+            .then(|| Finding::new(code, parts.join(", and ")).fix(remedies.join(" ")))
+    }
+}
+
+fn remedy(reason: Reason) -> String {
+    let text = match reason {
+        Reason::ErrorResponse => return Code::TrafficEjected.advice(),
+        Reason::ConnectTimeout => {
+            "Allow TCP from the proxy to the address that times out, and restart the host or the \
+             proxy there if it is down or frozen."
+        }
+        Reason::Tls => {
+            "Where TLS fails, check the clock and the proxy's certificate, and that no other \
+             program has its port."
+        }
+        Reason::Reset => {
+            "See the log of the proxy that resets the connections. It may be stopping, at a \
+             limit, or unable to reach its own next hop."
+        }
+        _ => return Code::TrafficFailedDials.advice(),
+    };
+    text.to_owned()
+}
