@@ -1,6 +1,6 @@
 //! The endpoints that the proxies on a pair's path avoid, and their part in its verdict.
 
-use model::mesh::traffic::{FailedDial, Flow, FlowEnd, FlowState, Reason};
+use model::mesh::traffic::{Counts, FailedDial, Flow, FlowEnd, FlowState, LastError, Reason};
 
 use super::{Assessment, Hop};
 use crate::report::{Code, Finding};
@@ -19,6 +19,52 @@ fn is_ejected(dial: &FailedDial) -> bool {
 fn is_on_path(flow: &Flow, flows: &[(Hop, &Flow)]) -> bool {
     let mut ends = flows.iter().flat_map(|(_, it)| &it.key.source).chain(&flow.key.destination);
     flow.key.source.is_some() || ends.any(|end: &FlowEnd| !end.peer.is_local())
+}
+
+/// Returns `flows` with a local caller's cancellations counted as connect timeouts, if a dial on
+/// the path is late and the calls do not arrive. Envoy and proxies of release 0.6.0 report only
+/// that the caller left.
+pub(super) fn blame_late_dials(flows: &[(Hop, &Flow)]) -> Option<Vec<(Hop, Flow)>> {
+    let canceled = |at: Hop| {
+        let own = flows.iter().filter(|(hop, flow)| *hop == at && flow.key.source.is_some());
+        own.map(|(_, it)| it.recent.failed_for(Reason::Canceled)).fold(0, u64::saturating_add)
+    };
+    if canceled(Hop::Destination).saturating_mul(2) >= canceled(Hop::Source) {
+        return None;
+    }
+    // A dial to a host that is off fails only after seconds.
+    let late = |flow: &Flow| {
+        let mut dials = flow.failed_dials.iter();
+        dials
+            .find(|it| matches!(it.reason, Reason::ConnectTimeout | Reason::ConnectFailed))
+            .cloned()
+    };
+    let is_dialing = |&(hop, flow): &(Hop, &Flow)| {
+        hop != Hop::Destination
+            && flow.is_current()
+            && is_on_path(flow, flows)
+            && (late(flow).is_some() || flow.recent.failed_for(Reason::ConnectTimeout) > 0)
+    };
+    let last = flows.iter().filter(|it| is_dialing(it)).map(|(hop, _)| *hop).max()?;
+    let revise = |seen: &(Hop, &Flow)| {
+        let hop = seen.0;
+        let mut flow = seen.1.clone();
+        if hop < last || is_dialing(seen) {
+            let history = flow.history.iter_mut().map(|it| &mut it.counts);
+            for counts in history.chain([&mut flow.recent, &mut flow.latest]) {
+                let moved = counts.failures.remove(&Reason::Canceled);
+                let failures = moved.map(|it| (Reason::ConnectTimeout, it)).into_iter().collect();
+                counts.add(&Counts { failures, ..Counts::default() });
+            }
+            if let Some(error) = flow.last_error.take_if(|it| it.reason == Reason::Canceled) {
+                let endpoint = late(seen.1).map_or(error.endpoint, |dial| dial.endpoint);
+                flow.last_error =
+                    Some(LastError { reason: Reason::ConnectTimeout, endpoint, ..error });
+            }
+        }
+        (hop, flow)
+    };
+    Some(flows.iter().map(revise).collect())
 }
 
 impl Assessment {

@@ -13,7 +13,10 @@ use std::{fmt, time::Duration};
 
 use model::mesh::traffic::{CURRENT_AGE, Counts, FailureHistory, Flow, FlowState, Reason, WINDOW};
 
-use super::{Assessment, Cause, Context, Hop, MIN_CALLS, MIN_ERRORS, float, intent::evaluate};
+use super::{
+    Assessment, Cause, Context, Hop, MIN_CALLS, MIN_ERRORS, avoided::blame_late_dials, float,
+    intent::evaluate,
+};
 
 /// Number of episodes from which a pair can be broken while its latest calls succeed.
 const PERSISTENT_EPISODES: u32 = 5;
@@ -56,6 +59,8 @@ pub fn assess_with<'f>(
     context: &Context,
 ) -> Assessment {
     let flows: Vec<(Hop, &Flow)> = flows.into_iter().collect();
+    let revised = blame_late_dials(&flows);
+    let flows = revised.as_ref().map_or(flows, |all| all.iter().map(|it| (it.0, &it.1)).collect());
     let mut found = evaluate(&flows, context);
     let is_old = found.last_call_age.is_some_and(|age| age >= WINDOW);
     // Only the source's proxy shows that the caller and its upstream still exist.

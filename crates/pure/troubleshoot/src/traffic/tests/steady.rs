@@ -187,3 +187,45 @@ fn avoided_endpoint_hides_no_failing_calls() {
         assert!(finding(&all[SETTLED.start]).evidence.concat().contains(AVOIDED));
     }
 }
+
+#[test]
+fn cancellations_count_while_a_dial_or_a_connection_is_late() {
+    for (hop, reason) in [
+        (Hop::Source, Reason::Canceled),
+        (Hop::Gateway, Reason::Canceled),
+        (Hop::Source, Reason::ConnectTimeout),
+        (Hop::Source, Reason::Unanswered),
+    ] {
+        for seed in 1..=3 {
+            let mut fails = random(seed, 15);
+            let all = run(false, |at, second| {
+                for _ in 0..10 {
+                    let failure = error(reason).filter(|_| fails() && FAULT.contains(&at));
+                    second.gateway.add(1, None, failure.clone().filter(|_| hop == Hop::Gateway));
+                    second.instances[0].add(failure.is_none().into(), None, None);
+                    second.source.add(1, None, failure);
+                }
+                let batch =
+                    if hop == Hop::Source { &mut second.source } else { &mut second.gateway };
+                avoid(batch, at, Reason::ConnectTimeout, 1);
+            });
+            let case = format!("{reason} at {hop:?}, seed {seed}");
+            expect(&all, SETTLED, &[Broken], &case);
+            expect(&all, FAULT.end + 30..END, &[Status::Ok], &case);
+            for found in all[SETTLED].iter().map(finding).filter(|_| hop == Hop::Gateway) {
+                assert_eq!(found.code, Code::LocalGatewayCannotReach);
+                assert!(found.summary.contains(AVOIDED), "{found:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn cancellations_that_reach_the_application_are_not_blamed_on_a_dial() {
+    let all = run(true, |at, second| {
+        second.call(Some(Reason::Canceled));
+        avoid(&mut second.source, at, Reason::ConnectTimeout, 1);
+    });
+    let found = finding(&all[SETTLED.start]);
+    assert_eq!((found.status, found.code), (Broken, Code::InboundSlow));
+}
