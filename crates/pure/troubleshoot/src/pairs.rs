@@ -197,11 +197,12 @@ impl PairFlows {
         let others = self.flows.iter().filter(|(it, _)| it.0.is_some() && it.1 == pair.1);
         let others = others.flat_map(|(_, flows)| flows).map(|(_, flow)| flow);
         let mut found = assess(identified.iter().map(|(hop, flow)| (*hop, flow)));
-        // A mesh gateway sees a refused TCP connection only as a reset, and not who cancels one.
+        // A mesh gateway sees a refused TCP connection only as a reset, and not who waits on one.
         // The pair that the destination reports has the verdict.
         let explanations: &[Reason] = match found.cause.map(|cause| cause.reason) {
             Some(Reason::Reset) => &[Reason::Denied, Reason::HostRemoved],
             Some(Reason::Canceled) => &[Reason::Denied, Reason::HostRemoved, Reason::Canceled],
+            Some(Reason::Unanswered) => &[Reason::Unanswered],
             _ => &[],
         };
         found.is_harmless |= others.clone().any(|flow| {

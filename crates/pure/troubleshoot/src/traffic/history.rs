@@ -14,8 +14,10 @@ use std::{fmt, time::Duration};
 use model::mesh::traffic::{CURRENT_AGE, Counts, FailureHistory, Flow, FlowState, Reason, WINDOW};
 
 use super::{
-    Assessment, Cause, Context, Hop, MIN_CALLS, MIN_ERRORS, avoided::blame_late_dials, float,
-    intent::evaluate,
+    Assessment, Cause, Context, Hop, MIN_CALLS, MIN_ERRORS,
+    avoided::blame_late_dials,
+    float,
+    intent::{evaluate, may_be_normal_wait},
 };
 
 /// Number of episodes from which a pair can be broken while its latest calls succeed.
@@ -176,10 +178,12 @@ fn intermittent(
     flows: &[(Hop, &Flow)],
     context: &Context,
 ) -> Option<Assessment> {
+    let is_waiting = may_be_normal_wait(latest, flows);
     let persists = series.iter().any(|(flow, it)| {
         let is_steady = it.length >= CURRENT_AGE
             && it.counts.failed() >= u64::from(PERSISTENT_EPISODES)
-            && flow.latest.failed() > 0;
+            && flow.latest.failed() > 0
+            && !is_waiting;
         flow.is_current()
             && (is_steady || (it.episodes >= PERSISTENT_EPISODES && flow.recent.failed() > 0))
     });

@@ -92,11 +92,30 @@ fn is_caused_by_peer(found: &Assessment, flows: &[(Hop, &Flow)]) -> bool {
 }
 
 /// Returns `true` if the calls that lack a response may not expect one yet, or at all.
-fn may_be_normal_wait(found: &Assessment, flows: &[(Hop, &Flow)]) -> bool {
+pub(super) fn may_be_normal_wait(found: &Assessment, flows: &[(Hop, &Flow)]) -> bool {
     let Some(cause) = found.cause else { return false };
     if found.is_http {
         // One open request, and no caller that has given up: a first long poll.
         return cause.reason == Reason::Unanswered && found.recent.failed() == 1;
+    }
+    if cause.reason == Reason::Unanswered {
+        // A worker that waits on an empty queue has one open connection, and does not give up. The
+        // destination cannot tell how many workers a peer has.
+        let is_worker = |&(hop, flow): &(Hop, &Flow)| {
+            let waiting = flow.latest.failed_for(Reason::Unanswered);
+            let is_peers = flow.key.source.as_ref().is_some_and(|end| !end.peer.is_local());
+            // The history has only the calls that have ended.
+            let has_given_up = flow.history.as_deref().is_some_and(|it| {
+                it.consecutive > 0 || it.counts.failed_for(Reason::Unanswered) > 0
+            });
+            (waiting <= 1 || (is_peers && hop == Hop::Destination))
+                && flow.latest.failed() == waiting
+                && !has_given_up
+        };
+        let mut own = flows.iter().filter(|(hop, flow)| {
+            Some(*hop) == found.measured_at && flow.key.source.is_some() && flow.is_current()
+        });
+        return own.all(is_worker);
     }
     // Without the timing of the data, a one-way protocol looks like a caller that gives up.
     let is_one_way = flows.get(cause.flow).is_some_and(|(_, flow)| {

@@ -229,3 +229,34 @@ fn cancellations_that_reach_the_application_are_not_blamed_on_a_dial() {
     let found = finding(&all[SETTLED.start]);
     assert_eq!((found.status, found.code), (Broken, Code::InboundSlow));
 }
+
+#[test]
+fn worker_on_an_empty_queue_is_a_warning_but_a_frozen_server_is_broken() {
+    for (case, is_peers, open, gives_up, status) in [
+        ("a worker", false, 1, false, Warning),
+        ("a peer's workers", true, 3, false, Warning),
+        ("a pool that hangs", false, 2, false, Broken),
+        ("a caller that gives up", false, 1, true, Broken),
+        ("a peer that gives up", true, 1, true, Broken),
+    ] {
+        let all = run(false, |at, Second { source, instances: [server, _], .. }| {
+            if is_peers {
+                server.key.source = Some(FlowEnd::new(&"west".into(), "default", "default", "web"));
+            }
+            for batch in [source, server].into_iter().skip(is_peers.into()) {
+                if FAULT.contains(&at) {
+                    batch.add_open(open, error(Reason::Unanswered));
+                    if gives_up && at % 15 == 0 {
+                        batch.add(1, None, error(Reason::Unanswered));
+                    }
+                } else {
+                    // The failures before the server has started must not count against the wait.
+                    batch.add(1, None, error(Reason::Reset).filter(|_| (80..90).contains(&at)));
+                    batch.add_open(0, None);
+                }
+            }
+        });
+        expect(&all, if gives_up { SETTLED } else { FAULT }, &[status], case);
+        expect(&all, FAULT.end + 4..END, &[Status::Ok], case);
+    }
+}
