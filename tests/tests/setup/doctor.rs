@@ -51,6 +51,7 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
         let web = client.start("consul connect run web -upstream api:9100");
         web.wait_ready();
         expect(&client, || (), 0, "WARNING  an upstream without recent calls would fail");
+        client.wait_for_finding(&format!("{DOCTOR} -strict"), 1, "upstream.unused", "");
         let text = expect(&client, || drop(client.get(9100, "/")), 1, "api");
         assert_contains(&text, &["Affects web -> api"]);
 

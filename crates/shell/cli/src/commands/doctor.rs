@@ -32,6 +32,7 @@ pub(crate) struct Doctor {
     http: ClientFlags,
     format: String,
     all: bool,
+    strict: bool,
 }
 
 impl Subcommand for Doctor {
@@ -52,7 +53,7 @@ impl Subcommand for Doctor {
              peering:read, mesh:read, keyring:read and acl:read.",
             "The exit code is 0 if there are no findings or only warnings, 1 if something is \
              broken, 2 if the diagnosis could not be run, and 3 if nothing is broken but \
-             something could not be checked.",
+             something could not be checked. With -strict, any warning also exits with 1.",
         ],
     };
     const FLAG_ERROR_EXIT: u8 = EXIT_COULD_NOT_RUN;
@@ -64,6 +65,11 @@ impl Subcommand for Doctor {
             &mut self.all,
             "all",
             "Print every finding and failing call, not just 40 lines.",
+        );
+        set.switch(
+            &mut self.strict,
+            "strict",
+            "Exit with 1 for any warning, such as lost redundancy.",
         );
     }
 
@@ -81,7 +87,7 @@ impl Subcommand for Doctor {
             && let Some(fault) = host::finding(&facts)
         {
             let cluster = response.ok().and_then(|response| response.json().ok());
-            return Ok(host_report(facts.node, fault, cluster, is_json, self.all));
+            return Ok(host_report(facts.node, fault, cluster, is_json, self.all, self.strict));
         }
         let response = response?;
         let failed = |error: ClientError| diagnosis_failure(&error.to_string());
@@ -94,7 +100,7 @@ impl Subcommand for Doctor {
         } else {
             Report::text(format_report(&diagnosis, self.all))
         };
-        Ok(report.exit(diagnosis.status.exit_code()))
+        Ok(report.exit(exit_code(&diagnosis, self.strict)))
     }
 }
 
@@ -137,6 +143,12 @@ pub(super) async fn observe(
     Ok(Observation { client, response: response.map_err(failed), facts, is_refused })
 }
 
+fn exit_code(report: &ClusterReport, is_strict: bool) -> u8 {
+    let warns = report.status == Status::Warning
+        || report.findings.iter().any(|it| it.status == Status::Warning && !gaps::is_gap(it));
+    if is_strict && warns { Status::Broken.exit_code() } else { report.status.exit_code() }
+}
+
 fn diagnosis_failure(cause: &str) -> Failure {
     Failure::new(format!("Error diagnosing the cluster: {cause}")).exit(EXIT_COULD_NOT_RUN)
 }
@@ -148,12 +160,14 @@ fn host_report(
     cluster: Option<ClusterReport>,
     is_json: bool,
     shows_all: bool,
+    is_strict: bool,
 ) -> Report {
     let has_run = cluster.is_some();
     let mut all =
         cluster.unwrap_or_else(|| ClusterReport { agent: node, ..ClusterReport::default() });
     all.status = all.status.worse(fault.status);
     all.findings.insert(0, fault);
+    let code = exit_code(&all, is_strict);
     let is_shortened = !is_json && !shows_all && all.findings.len() > 1;
     if is_shortened {
         all.findings.truncate(1);
@@ -167,7 +181,7 @@ fn host_report(
         report = report.notice("For the findings that may follow from it, run consul doctor -all.");
     }
     if has_run {
-        report.exit(all.status.exit_code())
+        report.exit(code)
     } else {
         report
             .notice("The cluster was not checked; run consul doctor on another host.")
@@ -298,6 +312,22 @@ mod tests {
             assert!(text.contains(&format!("cause {}.", (count - 1).min(5))), "{text}");
             let all = format_report(&report, true);
             assert!(all.contains(&format!("fix {}.", count - 1)) && all.contains("web"), "{all}");
+        }
+    }
+
+    #[test]
+    fn strict_fails_for_any_warning() {
+        for (status, findings, expected) in [
+            ("ok", &[][..], [0, 0]),
+            ("warning", &["warning"], [0, 1]),
+            ("unknown", &["unknown"], [3, 3]),
+            ("unknown", &["unknown", "warning"], [3, 1]),
+            ("broken", &["broken"], [1, 1]),
+        ] {
+            let findings = Vec::from_iter(findings.iter().map(|it| json!({"Status": it})));
+            let report = json!({"Status": status, "Findings": findings});
+            let report = serde_json::from_value(report).unwrap();
+            assert_eq!([false, true].map(|it| exit_code(&report, it)), expected, "{findings:?}");
         }
     }
 
