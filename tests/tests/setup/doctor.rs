@@ -106,6 +106,7 @@ fn joined_host_repairs_itself_with_saved_tokens_and_learns_of_its_removal() {
         }
         client.fails("consul maint -enable -token=");
 
+        // No call has used the upstream, so the stop is planned work, whatever has the port.
         web.interrupt();
         let other = client.inside(|| TcpListener::bind("127.0.0.1:9100")).unwrap();
         client.wait_for_finding(

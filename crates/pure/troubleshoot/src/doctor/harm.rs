@@ -3,7 +3,10 @@
 //! A code's own status says whether a call would fail. The exit code gates deployments, so it says
 //! whether calls do fail. Nothing here removes a finding, or lowers it below a warning.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use model::{Elapsed, NodeName, Str, Timestamp, mesh::traffic::FlowEnd};
 use serde::Deserialize;
@@ -20,6 +23,8 @@ use crate::{
 
 /// Age of a proxy's last report up to which its agent may be restarting.
 const RESTART_TIME: Elapsed = Elapsed(120_000);
+/// Time in which a stopped sidecar must return if its application was making calls.
+const CALLER_RESTART_TIME: Duration = Duration::from_secs(20);
 /// Age of a pair's last call up to which one failure confirms a lasting cause.
 const CONFIRMING_SECONDS: u64 = 10;
 
@@ -77,6 +82,9 @@ pub struct ProxyUsage {
     pub reconnecting: BTreeSet<FlowEnd>,
     /// The sidecars whose application is deregistered, or fails a check.
     pub without_application: BTreeSet<InstanceKey>,
+    /// For each stopped sidecar of which it is known, whether its upstreams had calls in its last
+    /// minute.
+    pub was_calling: BTreeMap<InstanceKey, bool>,
 }
 
 impl ProxyUsage {
@@ -110,7 +118,12 @@ impl ProxyUsage {
         };
         // An application that outlasts its sidecar makes calls that fail unseen. The last
         // acknowledgement announced the exit, and has the time of the agent's clock.
-        let is_recent = |at: Timestamp| Duration::from_nanos(now.0.abs_diff(at.0)) < RECONNECT_TIME;
+        let limit = match self.was_calling.get(&key) {
+            Some(true) => CALLER_RESTART_TIME,
+            Some(false) => Duration::MAX,
+            None => RECONNECT_TIME,
+        };
+        let is_recent = |at: Timestamp| Duration::from_nanos(now.0.abs_diff(at.0)) < limit;
         let is_planned_exit = proxy.last_report.as_ref().is_some_and(|it| {
             it.stopped
                 && (it.last_acknowledged_at.is_some_and(is_recent)

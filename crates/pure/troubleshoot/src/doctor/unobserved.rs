@@ -71,7 +71,7 @@ impl Query for UnobservedQuery {
             links.into_iter().partition(|link| proxies.contains(&end(&link.source)));
         let mut calls = dead_ends(reader, leader, &links);
         // A running proxy that does not report may make calls that the servers do not know of.
-        let mut usage = usage(reader, &instances);
+        let mut usage = usage(reader, leader, &instances);
         let mut silent = BTreeSet::new();
         for instance in &instances {
             let Some(service) = represented(instance) else { continue };
@@ -118,7 +118,21 @@ impl Query for UnobservedQuery {
     }
 }
 
-fn usage(reader: &Reader<'_>, instances: &[CheckServiceNode]) -> ProxyUsage {
+/// Returns whether the upstreams of a stopped sidecar had calls in its last minute. Its agent marks
+/// the report as truncated if so, because those flows expire.
+fn was_calling(leader: &dyn LeaderView, proxy: &CheckServiceNode) -> Option<bool> {
+    let is_sidecar = proxy.service.kind == ServiceKind::ConnectProxy;
+    leader.proxy_status(proxy).filter(|it| is_sidecar && it.status.stopped)?;
+    let traffic = leader.proxy_traffic(proxy)?;
+    let mut flows = traffic.flows.iter();
+    Some(traffic.is_truncated || flows.any(|it| it.key.direction == Direction::Outbound))
+}
+
+fn usage(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    instances: &[CheckServiceNode],
+) -> ProxyUsage {
     let key = |it: &CheckServiceNode, id: &Str| {
         (it.node.node.clone(), it.service.namespace.clone(), id.clone())
     };
@@ -134,6 +148,7 @@ fn usage(reader: &Reader<'_>, instances: &[CheckServiceNode]) -> ProxyUsage {
         if closed.contains(&own) || closed.contains(&key(instance, &proxy.destination_service_id)) {
             usage.in_maintenance.insert(own.clone());
         }
+        usage.was_calling.extend(was_calling(leader, instance).map(|it| (own.clone(), it)));
         let application = &proxy.destination_service_id;
         if !application.is_empty() && !running.contains(&key(instance, application)) {
             usage.without_application.insert(own.clone());

@@ -9,6 +9,7 @@
 //! A proxy of another node gets no check, because a controller owns its rows in the catalog. Its
 //! problem is only a part of its status.
 
+mod callers;
 mod changes;
 mod closed_chains;
 mod liveness;
@@ -123,6 +124,7 @@ struct Record {
     calls: mesh::traffic::Window,
     listeners: lost_listeners::Listeners,
     usage: usage::Counters,
+    upstream_use: callers::UpstreamUse,
     /// Time at which the record is dropped, once its local proxy is deregistered and disconnected.
     expires_at: Option<Instant>,
 }
@@ -247,7 +249,9 @@ impl StatusBoard {
     /// Returns the record of `proxy`, creating it if necessary.
     fn record<'r>(&self, records: &'r mut Records, proxy: &ProxyKey) -> &'r mut Record {
         if records.by_proxy.len() >= records.prune_at {
-            records.by_proxy.retain(|proxy, _| !self.is_deregistered(proxy));
+            records
+                .by_proxy
+                .retain(|id, it| it.upstream_use.is_called() || !self.is_deregistered(id));
             records.prune_at = 2 * records.by_proxy.len() + 16;
         }
         records.by_proxy.entry(proxy.clone()).or_default()
@@ -412,7 +416,7 @@ impl Reporter {
         let mut records = self.board.records.lock();
         if let StreamError::NotRegistered(_) = error {
             if self.board.is_deregistered(&self.proxy) {
-                records.by_proxy.remove(&self.proxy);
+                self.board.forget(&mut records, &self.proxy);
                 let now = Instant::now();
                 let until = now + DENIAL_LIFETIME;
                 records.still_running.retain(|_, proxy| now < proxy.until);

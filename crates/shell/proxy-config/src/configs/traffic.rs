@@ -39,6 +39,12 @@ impl ProxyConfigs {
         self.shared.statuses.lost_listeners(id, subject)
     }
 
+    /// Returns the deregistered sidecars whose upstreams had calls in their last minute, each with
+    /// its service.
+    pub fn deregistered_callers(&self) -> Vec<(ScopedId, Service)> {
+        self.shared.statuses.deregistered_callers()
+    }
+
     /// Waits until calls have changed the state or the main reason of a local proxy's flow, or a
     /// proxy has begun to report. Only one task may wait.
     pub async fn traffic_changed(&self) {

@@ -164,16 +164,31 @@ fn exited(service: &str) -> ProxyReport {
 fn clean_exit_is_broken_once_the_application_has_outlasted_it() {
     let proxies = [exited("web")];
     let key = (proxies[0].node.clone(), proxies[0].namespace.clone(), proxies[0].id.clone());
-    let none = ProxyUsage::default;
-    for (usage, expected) in [
-        (none(), Status::Broken),
-        (ProxyUsage { without_application: [key.clone()].into(), ..none() }, Status::Warning),
-        (ProxyUsage { in_maintenance: [key].into(), ..none() }, Status::Warning),
+    let calling =
+        |it| ProxyUsage { was_calling: [(key.clone(), it)].into(), ..ProxyUsage::default() };
+    for (usage, broken_from) in [
+        (calling(true), Some(20)),
+        (ProxyUsage::default(), Some(60)),
+        (calling(false), None),
+        (ProxyUsage { without_application: [key.clone()].into(), ..calling(true) }, None),
+        (ProxyUsage { in_maintenance: [key.clone()].into(), ..calling(true) }, None),
     ] {
         let support = Support { usage, ..Support::default() };
-        let later = Timestamp::from_millis(61_000);
-        assert_eq!(status(Causes::new(&proxies, &support, Vec::new(), later)), expected);
+        for second in 0..300 {
+            let now = Timestamp::from_millis(second * 1_000);
+            let with = |calls| status(Causes::new(&proxies, &support, calls, now));
+            let is_broken = broken_from.is_some_and(|from| second >= from);
+            let expected = if is_broken { Status::Broken } else { Status::Warning };
+            assert_eq!(with(Vec::new()), expected, "second {second} with {support:?}");
+            assert_eq!(with(vec![failing("job", "web")]), Status::Broken);
+        }
     }
+    let killed = [proxy("web", "n1", ConfigState::Disconnected)];
+    let idle = Support { usage: calling(false), ..Support::default() };
+    assert_eq!(
+        status(Causes::new(&killed, &idle, Vec::new(), Timestamp::default())),
+        Status::Broken
+    );
 }
 
 #[test]

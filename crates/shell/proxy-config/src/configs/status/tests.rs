@@ -82,6 +82,57 @@ async fn outlast_grace(board: &StatusBoard) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_of_the_last_minute_outlast_an_exit_and_a_deregistration() {
+    use mesh::traffic::{Batch, Report};
+    use model::mesh::traffic::{Direction, FlowKey};
+
+    for (pause, was_calling) in [(59, true), (60, false)] {
+        for is_deregistered in [false, true] {
+            let registry = Arc::new(OneProxy::default());
+            let local = Arc::<OneProxy>::clone(&registry);
+            let board =
+                Arc::new(StatusBoard::new(local, TaskTracker::new(), CancellationToken::new()));
+            let proxy = ProxyKey::Local(id());
+            let mut stream = reconnect(&board, 1, "own");
+            let plan =
+                Plan { destinations: Some(mesh::plan::Destinations::default()), ..plan(&[]) };
+            stream.observe(&Update { plan: Some(plan.into()), ..Update::default() });
+            let key = FlowKey { direction: Direction::Outbound, source: None, destination: None };
+            let mut batch = Batch::new(key, true);
+            batch.add(1, None, None);
+            board.record_traffic(
+                &proxy,
+                None,
+                Report { batches: vec![batch], ..Report::default() },
+            );
+            tokio::time::advance(Duration::from_secs(pause)).await;
+            *registry.is_deregistered.lock() = is_deregistered;
+            let unknown = StreamError::NotRegistered("proxy".into());
+            if is_deregistered {
+                stream.end(&unknown);
+            } else {
+                board.record_traffic(&proxy, None, Report::default());
+                stream.edit(|status| status.stopped = true);
+            }
+            drop(stream);
+            for _ in 0..200 {
+                tokio::time::advance(Duration::from_secs(30)).await;
+                board.prune(Instant::now());
+                if is_deregistered {
+                    reconnect(&board, 2, "own").end(&unknown);
+                    assert_eq!(board.deregistered_callers().len(), usize::from(was_calling));
+                } else {
+                    assert_eq!(board.traffic(&proxy).unwrap().is_truncated, was_calling);
+                }
+            }
+            board.prune(Instant::now());
+            board.prune(Instant::now() + retention::RETENTION);
+            assert!(board.deregistered_callers().is_empty());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rotating_the_token_never_fails_the_check() {
     let board = after_revocation(ProxyStatus::BUILT_IN);
     reconnect(&board, 2, "old").end(&rejected());

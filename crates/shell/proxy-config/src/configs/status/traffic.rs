@@ -12,7 +12,7 @@ use model::mesh::{
 };
 use tokio::time::Instant;
 
-use super::{Record, Reporter, StatusBoard};
+use super::{Record, Reporter, StatusBoard, callers::UpstreamUse};
 use crate::configs::proxy_key::ProxyKey;
 
 /// Time without a report after which a built-in proxy counts as not reporting. A working one sends
@@ -47,7 +47,15 @@ impl Record {
         let is_reporting = stream.is_some() && !is_overdue;
         // A proxy that has stopped makes no call that could resolve its earlier failures.
         traffic.flows.retain(|flow| is_reporting || flow.last_call_age < WINDOW);
-        (is_reporting || !traffic.flows.is_empty()).then_some(traffic)
+        if !is_reporting && !self.status.stopped && !self.upstream_use.is_called() {
+            self.upstream_use = UpstreamUse::Unknown;
+        }
+        // After a clean exit, the report is complete only if no calls can be failing unseen.
+        let is_final = self.status.stopped
+            && self.streams.is_empty()
+            && !matches!(self.upstream_use, UpstreamUse::Unknown);
+        traffic.is_truncated |= is_final && self.upstream_use.is_called();
+        (is_reporting || is_final || !traffic.flows.is_empty()).then_some(traffic)
     }
 }
 
@@ -78,12 +86,15 @@ impl StatusBoard {
         }
         report.batches.retain(Batch::has_outcomes);
         let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
-        let Record { streams, retired, calls, reported_at, listeners, .. } = record;
+        let Record { streams, retired, calls, reported_at, listeners, upstream_use, .. } = record;
         let stream = streams.values_mut().rfind(|it| it.ack_key == ack_key);
         if stream.is_none() && !retired.values().any(|it| it.ack_key == ack_key) {
             return false;
         }
         let now = Instant::now().duration_since(self.started_at);
+        if let Some(plan) = stream.as_ref().and_then(|it| it.plan.as_ref()) {
+            upstream_use.observe(plan, &report.batches, now);
+        }
         if report.is_truncated {
             calls.mark_truncated(now);
         }
