@@ -286,3 +286,31 @@ fn team_reads_its_own_causes_and_nothing_of_another_partition() {
         }
     });
 }
+
+#[test]
+fn deregistered_sidecar_of_a_caller_is_unknown_until_its_service_follows() {
+    hosts::test(|network| {
+        let [server] = network.hosts(["server"]);
+        server.init("");
+        server.serve(9001);
+        server.ok("consul intention create -allow web api");
+        server.start("consul connect run api -port 9001").wait_ready();
+        let services = r#"{"services": [{"name": "web"}, {"name": "custom", "port": 21100,
+            "kind": "connect-proxy", "proxy": {"destination_service_name": "web",
+            "upstreams": [{"destination_name": "api", "local_bind_port": 9100}]}}]}"#;
+        server.write("web.json", services);
+        server.ok("consul services register web.json");
+        server.start("consul connect proxy -proxy-id custom -token-file .config/consul/tokens/management.token");
+        wait_for_call(&server, 9100);
+        diagnose(&server, "troubleshoot traffic -format=json", 0, r#""source""#);
+
+        server.ok("consul services deregister -id custom");
+        server.wait_for_finding(DOCTOR, 3, "proxy.deregistered", "custom");
+        server.ok("consul maint -enable -service web");
+        server.eventually("consul doctor", "");
+        server.ok("consul maint -disable -service web");
+        server.wait_for_finding(DOCTOR, 3, "proxy.deregistered", "custom");
+        server.ok("consul services deregister -id web");
+        server.eventually("consul doctor", "");
+    });
+}

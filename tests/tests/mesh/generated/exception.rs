@@ -20,7 +20,7 @@ const EPISODE_GAP: Duration = Duration::from_secs(1);
 const FAILED_CALLS: &[&str] =
     &["traffic.*", "inbound.*", "local-gateway.cannot-reach", "local-gateway.not-forwarded"];
 
-const TABLE: [Exception; 5] = [
+const TABLE: [Exception; 4] = [
     Exception {
         codes: FAILED_CALLS,
         statuses: &["warning"],
@@ -52,14 +52,6 @@ const TABLE: [Exception; 5] = [
         allowance: Allowance::DoctorOnlyWarns,
         limit: ("diagnosis/cluster.md", "Calls that a `deny` intention for that caller stops"),
         is_defect: false,
-    },
-    Exception {
-        codes: &["source.no-sidecar"],
-        statuses: &["broken", "unknown"],
-        condition: Condition::SidecarDeregistered,
-        allowance: Allowance::DoctorOnlyWarns,
-        limit: ("diagnosis/cluster.md", "A deregistered sidecar that still runs reports no calls"),
-        is_defect: true,
     },
 ];
 
@@ -93,7 +85,6 @@ enum Condition {
     },
     SeveralTcpInstances,
     CallerDeniedByName,
-    SidecarDeregistered,
 }
 
 /// The facts that the test knows without asking the product.
@@ -105,7 +96,6 @@ pub(super) struct Facts {
     pub(super) episodes: Vec<Duration>,
     pub(super) has_several_tcp_instances: bool,
     pub(super) is_caller_denied_by_name: bool,
-    pub(super) is_sidecar_deregistered: bool,
 }
 
 impl Facts {
@@ -130,7 +120,6 @@ impl Facts {
             }
             Condition::SeveralTcpInstances => self.has_several_tcp_instances,
             Condition::CallerDeniedByName => self.is_caller_denied_by_name,
-            Condition::SidecarDeregistered => self.is_sidecar_deregistered,
         }
     }
 

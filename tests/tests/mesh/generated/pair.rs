@@ -146,7 +146,6 @@ impl Pair {
             is_caller_denied_by_name: rule["Name"] == "web"
                 && rule["Peer"] == "west"
                 && rule["Action"] == "deny",
-            is_sidecar_deregistered: self.document("west/service/web-proxy").is_null(),
             ..Facts::default()
         }
     }

@@ -7,7 +7,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use model::{
-    CheckServiceNode, NodeService, ServiceKind,
+    CheckServiceNode, CheckStatus, NodeService, ServiceKind,
     agent::ScopedId,
     mesh::{proxy_status::ConfigState, traffic::Reason},
 };
@@ -36,7 +36,7 @@ pub(crate) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
     Box::pin(async move {
         let registry = agent.local().proxies();
         let mut ids = registry.ids();
-        let mut lost = Vec::new();
+        let mut lost = deregistered(agent);
         let mut disconnected = Vec::new();
         for id in ids.iter().take(MAX_PROXIES) {
             let Some(proxy) = registry.watch_proxy(id) else { continue };
@@ -71,6 +71,37 @@ pub(crate) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
         let all = frozen.into_iter().flatten().chain(blocked).chain(lost);
         all.map(|finding| finding.on_host(agent.local().node().node.as_str())).collect()
     })
+}
+
+/// Reports the deregistered sidecars that have left a calling application without one.
+fn deregistered(agent: &Agent) -> Vec<Finding> {
+    let local = agent.local();
+    let registry = local.proxies();
+    let mut findings = Vec::new();
+    for (id, service) in agent.proxy_configs().deregistered_callers().into_iter().take(MAX_PROXIES)
+    {
+        let instances = local.service_health_by_name(&id.namespace, &service.name);
+        let running = instances.iter().filter(|it| {
+            matches!(it.aggregated_status, CheckStatus::Passing | CheckStatus::Warning)
+        });
+        let others = registry.ids().into_iter().filter(|it| it.namespace == id.namespace);
+        let sidecars = others
+            .filter_map(|it| registry.watch_proxy(&it))
+            .filter(|it| service.name.matches(&it.service.proxy.destination_service_name));
+        if running.count() > sidecars.count()
+            && !agent.proxy_configs().has_unregistered_proxy(&service)
+        {
+            let summary = format!(
+                "sidecar {id} on node {} was deregistered while {} made calls",
+                local.node().node,
+                service.name
+            );
+            findings.push(Finding::new(Code::ProxyDeregistered, summary).effect(
+                "No proxy reports those calls. They fail once it stops, or its endpoints change.",
+            ));
+        }
+    }
+    findings
 }
 
 /// Returns `true` if the proxy's own port may be a TCP listener that passes a test on as a call.
