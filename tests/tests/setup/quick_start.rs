@@ -110,7 +110,7 @@ fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     }
     for (host, command, exit_code, advice) in [
         ("west-2", "doctor -http-addr 127.0.0.1:9", 2, "to check this host's agent"),
-        ("west-2", "troubleshoot call web peer:east/api", 3, "through upstream"),
+        ("west-2", "troubleshoot call web peer:east/api", 0, "through upstream"),
         ("east-1", "troubleshoot call web peer:east/api", 3, "this cluster is east itself"),
     ] {
         setup.host(host).eventually_exits(&format!("consul {command} 2>&1"), exit_code, advice);

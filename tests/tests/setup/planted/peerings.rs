@@ -8,6 +8,34 @@ use super::remedy::Remedy;
 const DOCTOR: &str = "consul peering doctor -format=json";
 
 #[test]
+fn trace_has_the_peers_cause_only_for_the_hosts_own_service() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &["api"]);
+        let west = Cluster::create(network, "west", &["web", "job"]);
+        east.clients[0].serve(9001);
+        east.clients[0].start("consul connect run api -port 9001").wait_ready();
+        east.accept(&west, "-export api -allow web");
+        let web = &west.clients[0];
+        web.start("consul connect run web -upstream peer:east/api:9100").wait_ready();
+        east.clients[0].ok("consul maint -enable -service api");
+        let trace =
+            |flag: &str| format!("consul troubleshoot call -format=json {flag} web peer:east/api");
+        web.wait_for_finding(&trace(""), 1, "application.maintenance", "");
+
+        let create = west.as_operator("consul acl token create -service-identity web -format=json");
+        let without_host = west.server.run(&create).json()["SecretID"].to_string();
+        let of_job = west.clients[1].ok("cat .config/consul/tokens/service-job.token");
+        for token in [without_host, of_job] {
+            let text = web.run(&trace(&format!("-token {}", token.trim()))).text();
+            assert!(
+                text.contains("peering:read") && !text.contains("application.maintenance"),
+                "{text}"
+            );
+        }
+    });
+}
+
+#[test]
 fn printed_steps_create_repair_and_delete_a_peering() {
     hosts::test(|network| {
         let east = Cluster::create(network, "east", &[]);

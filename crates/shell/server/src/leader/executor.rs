@@ -233,6 +233,11 @@ impl Executor {
     ) -> Result<Outcome, RpcError> {
         let required = operation.required_permissions(&self.replica.store());
         if let Err(denial) = self.acl.require(caller, &required) {
+            if let Operation::InquireOfPeer(params) = &operation
+                && params.is_from_source_host(&*self.acl.resolve(caller)?)
+            {
+                return Box::pin(self.operations.operate(request, None, operation)).await;
+            }
             let Operation::DiagnosePeerings(params) = operation else { return Err(denial) };
             let params = params.for_host(&*self.acl.resolve(caller)?).ok_or(denial)?;
             let operation = Operation::DiagnosePeerings(params);

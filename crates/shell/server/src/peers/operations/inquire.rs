@@ -1,6 +1,10 @@
 //! Asks a peer for the state of a call's hops in its cluster.
 
-use model::{PeerName, Str, acl::Required, join::HostId};
+use model::{
+    PeerName, Scope, Str, Tenancy,
+    acl::{Access, Names, Permission, Required, Resource},
+    join::HostId,
+};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -11,7 +15,7 @@ use troubleshoot::{
     observed::catalog_permissions,
 };
 
-use crate::peers::PeeringManager;
+use crate::{Identity, peers::PeeringManager};
 
 /// A request to send an inquiry over a peering's stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +29,26 @@ pub struct InquireOfPeer {
 impl InquireOfPeer {
     pub(crate) fn required_permissions(&self) -> Required {
         Inquiry::required_permissions(&self.partition)
+    }
+
+    /// Returns `true` if `caller` is a joined host's token for the source. `consul doctor` gives it
+    /// the peer's cause for that service's calls, so it may ask without the required permissions.
+    pub(crate) fn is_from_source_host(&self, caller: &Identity) -> bool {
+        let Inquiry { source, destination, .. } = &self.inquiry;
+        let tenancy =
+            Tenancy { partition: self.partition.clone(), namespace: source.namespace.clone() };
+        let write = Permission {
+            resource: Resource::Service,
+            access: Access::Write,
+            names: Names::One(source.name.as_shared().clone()),
+            tenancy,
+        };
+        let imports = Scope::peer(&self.partition, &self.peer);
+        caller
+            .token()
+            .is_some_and(|it| it.host.is_some() && it.tenancy().partition == self.partition)
+            && caller.allows(&write)
+            && caller.can_read_service(&imports, &destination.namespace, &destination.name)
     }
 }
 
