@@ -11,7 +11,9 @@
 
 use std::{fmt, time::Duration};
 
-use model::mesh::traffic::{CURRENT_AGE, Counts, FailureHistory, Flow, FlowState, Reason, WINDOW};
+use model::mesh::traffic::{
+    CURRENT_AGE, Counts, FailureHistory, Flow, FlowState, LATEST_PERIOD, Reason, WINDOW,
+};
 
 use super::{
     Assessment, Cause, Context, Hop, MIN_CALLS, MIN_ERRORS,
@@ -180,9 +182,12 @@ fn intermittent(
 ) -> Option<Assessment> {
     let is_waiting = may_be_normal_wait(latest, flows);
     let persists = series.iter().any(|(flow, it)| {
+        // While dials still fail, a few seconds of successes are a coincidence.
+        let is_pause = !latest.failed_dials.is_empty()
+            && flow.last_error.as_ref().is_some_and(|error| error.age < 2 * LATEST_PERIOD);
         let is_steady = it.length >= CURRENT_AGE
             && it.counts.failed() >= u64::from(PERSISTENT_EPISODES)
-            && flow.latest.failed() > 0
+            && (flow.latest.failed() > 0 || is_pause)
             && !is_waiting;
         flow.is_current()
             && (is_steady || (it.episodes >= PERSISTENT_EPISODES && flow.recent.failed() > 0))
