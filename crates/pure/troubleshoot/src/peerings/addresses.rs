@@ -24,6 +24,7 @@ use crate::{
     address::{ServerMachines, is_link_local, parse_ip, shares_node_address},
     commands::Command,
     health::is_critical,
+    report::Code,
 };
 
 /// Maximum number of addresses that one finding names.
@@ -135,6 +136,11 @@ pub(super) fn add_findings(
         reached.contains(&ServiceName::of(service).folded())
             && dials.iter().filter(|(it, _)| it.service == *service).nth(1).is_none()
     };
+    let has_spare = |service: &Str| {
+        dials
+            .iter()
+            .any(|(it, outcome)| it.service == *service && *outcome == DialOutcome::Responded)
+    };
     let mut results = BTreeMap::<_, (Vec<Str>, bool)>::new();
     for (endpoint, outcome) in dials {
         let address = HostPort { address: endpoint.host.clone(), port: endpoint.port }.to_string();
@@ -170,8 +176,13 @@ pub(super) fn add_findings(
         } else {
             let report = Report::new("an imported sidecar or mesh gateway does not respond".into())
                 .with_cause(&services, &format!("no TLS handshake with {address} ({reason})"));
-            let finding =
-                Finding::EndpointUnresponsive { address: address.into(), services, reason };
+            // Callers avoid the address, and any calls that fail have a finding of their own.
+            let finding = if services.iter().all(has_spare) {
+                let code = Code::ReachNoHandshake.as_str().into();
+                Finding::Coded { code, reason: format!("{address}: {reason}"), is_broken: false }
+            } else {
+                Finding::EndpointUnresponsive { address: address.into(), services, reason }
+            };
             found.add_with_remedy(finding, true, report);
         }
     }

@@ -216,6 +216,27 @@ fn silent_endpoint_impairs_wherever_its_callers_run() {
 }
 
 #[test]
+fn restarting_or_frozen_gateway_of_a_peer_is_a_warning_if_another_responds() {
+    let mut fixture = Fixture::new();
+    fixture.import_sidecar("10.8.0.1", "");
+    let gateway = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
+    fixture.register_on(&json!({"Node": "edge", "Address": "10.9.0.3"}), &gateway, &[]);
+    for outcome in [DialOutcome::Closed, DialOutcome::NoHandshake { reason: "silent".into() }] {
+        for (other, expected) in
+            [(DialOutcome::Responded, Status::Warning), (outcome.clone(), Status::Broken)]
+        {
+            fixture.dial(3, &outcome);
+            let second = ImportedEndpoint { port: 1, ..fixture.observed.dials[0].0.clone() };
+            fixture.observed.dials.push((second, other));
+            let found =
+                fixture.diagnose("cluster-a", PeeringState::Active, ConnectionProbe::Responsive);
+            assert_eq!([status(&found), finding(&found).unwrap().status], [expected; 2]);
+            assert!(found.details.concat().contains("10.8.0.1:21000"), "{found:?}");
+        }
+    }
+}
+
+#[test]
 fn link_local_endpoint_is_not_dialable() {
     for (host, expected) in [
         ("169.254.0.9", false),
