@@ -65,7 +65,7 @@ pub(crate) const fn at_most_warning(status: Status) -> Status {
 
 /// Returns `true` if a server's restart would explain why the peering has no stream. Its imports
 /// are still served.
-pub(crate) fn is_reconnecting(diagnosis: &Diagnosis) -> bool {
+pub fn is_reconnecting(diagnosis: &Diagnosis) -> bool {
     use peering::Finding as Found;
     let is_brief = matches!(diagnosis.state, Some(PeeringState::Active | PeeringState::Failing))
         && diagnosis.broken_for_ms.is_some_and(|it| Duration::from_millis(it) < RECONNECT_TIME);

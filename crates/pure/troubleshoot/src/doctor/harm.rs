@@ -12,7 +12,7 @@ use model::{Elapsed, NodeName, Str, Timestamp, mesh::traffic::FlowEnd};
 use serde::Deserialize;
 
 use super::causes::{Call, service_of};
-pub use crate::basis::Basis;
+pub use crate::basis::{Basis, is_reconnecting};
 use crate::{
     basis::{RECONNECT_TIME, at_most_warning},
     cluster::{ClusterReport, gaps::is_gap},

@@ -10,6 +10,7 @@ use model::tenancy::DEFAULT;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use troubleshoot::cluster::one_line;
+use troubleshoot::doctor::harm::is_reconnecting;
 use troubleshoot::report::Status;
 
 use crate::client::{Client, ClientError, Request, Response};
@@ -56,15 +57,18 @@ pub(super) struct List {
     /// `true` after an error. Denials do not count: the diagnosis reports what it could not check.
     #[serde(skip)]
     has_failed: bool,
+    /// `true` if an unknown row was diagnosed, and only calls could show more.
+    #[serde(skip)]
+    is_diagnosed: bool,
 }
 
 impl List {
     fn new(rows: Vec<Row>, incomplete: Option<&str>) -> Self {
-        Self { items: Some(rows), incomplete: incomplete.map(str::to_owned), has_failed: false }
+        Self { items: Some(rows), incomplete: incomplete.map(str::to_owned), ..Self::default() }
     }
 
     pub(super) fn failed(cause: &str) -> Self {
-        Self { items: None, incomplete: Some(cause.to_owned()), has_failed: true }
+        Self { incomplete: Some(cause.to_owned()), has_failed: true, ..Self::default() }
     }
 
     fn unread(error: ReadError, permissions: &str) -> Self {
@@ -89,7 +93,9 @@ impl List {
     }
 
     pub(super) fn needs_attention(&self) -> bool {
-        self.has_failed || self.items.iter().flatten().any(|row| row.status != Status::Ok)
+        let is_fine =
+            |status| status == Status::Ok || (self.is_diagnosed && status == Status::Unknown);
+        self.has_failed || self.items.iter().flatten().any(|row| !is_fine(row.status))
     }
 
     /// Returns a heading that counts all rows by status, and the worst rows.
@@ -195,34 +201,60 @@ struct Peering {
     state: PeeringState,
 }
 
+fn peer_row(name: String, status: Status, summary: String) -> Row {
+    Row { name, status, summary, label: status.to_string() }
+}
+
+/// Gives a lost stream the same time to reconnect as `consul doctor` does.
+fn diagnosed_peers(all: &[Diagnosis], incomplete: Option<&str>) -> List {
+    let row = |peer: &Diagnosis| {
+        let status = if is_reconnecting(peer) {
+            Status::Warning
+        } else {
+            troubleshoot::peerings::status(peer)
+        };
+        peer_row(peer.name.to_string(), status, one_line(&peer.summary))
+    };
+    let mut rows: Vec<Row> = all.iter().map(row).collect();
+    rows.sort_by_key(|it| Reverse(it.status.severity()));
+    List { is_diagnosed: true, ..List::new(rows, incomplete) }
+}
+
 /// Lists the peers with their diagnoses, or else with their states, which need fewer permissions.
 pub(super) async fn peers(client: &Client) -> List {
-    let row = |name: String, status: Status, summary: String| Row {
-        name,
-        status,
-        summary,
-        label: status.to_string(),
-    };
     let error = match read::<Vec<Diagnosis>>(client.get("/v1/peering/doctor/")).await {
-        Ok((all, response)) => {
-            let status = troubleshoot::peerings::status;
-            let mut rows: Vec<Row> = all
-                .iter()
-                .map(|it| row(it.name.to_string(), status(it), one_line(&it.summary)))
-                .collect();
-            rows.sort_by_key(|it| Reverse(it.status.severity()));
-            return List::new(rows, client.acl_notice(&response));
-        }
+        Ok((all, response)) => return diagnosed_peers(&all, client.acl_notice(&response)),
         Err(error) => error,
     };
     match read::<Vec<Peering>>(client.get("/v1/peerings")).await {
         Ok((mut all, _)) => {
             all.sort_by_key(|it| it.state == PeeringState::Active);
             let rows =
-                all.into_iter().map(|it| row(it.name, Status::Unknown, it.state.to_string()));
+                all.into_iter().map(|it| peer_row(it.name, Status::Unknown, it.state.to_string()));
             let unread = List::unread(error, "mesh:read, service:read and node:read");
             List { items: Some(rows.collect()), ..unread }
         }
         Err(error) => List::unread(error, "peering:read"),
+    }
+}
+
+#[test]
+fn reconnecting_peer_is_not_broken_and_an_idle_one_needs_no_attention() {
+    use model::peering::Finding;
+
+    let unverified = Finding::EndpointsUnchecked { count: 1, reason: String::new() };
+    for (verdict, millis, finding, expected) in [
+        ("OK", 0, unverified, [false, false]),
+        ("BROKEN", 59_000, Finding::DialerDisconnected, [true, false]),
+        ("BROKEN", 60_000, Finding::DialerDisconnected, [true, true]),
+        ("IMPAIRED", 0, Finding::PeerCannotWrite, [true, true]),
+    ] {
+        let peer = serde_json::json!({
+            "Name": "east", "Verdict": verdict, "Summary": "", "Details": [], "Steps": [],
+            "Findings": [finding], "State": PeeringState::Active, "BrokenForMs": millis,
+            "Addresses": [], "Imported": [], "Exported": [],
+        });
+        let list = diagnosed_peers(&[serde_json::from_value(peer).unwrap()], None);
+        assert_eq!([list.needs_attention(), list.has_broken_row()], expected, "{verdict} {millis}");
     }
 }

@@ -138,7 +138,11 @@ impl DiagnosePeerings {
             diagnosis.details.clear();
             diagnosis.steps.clear();
             diagnosis.findings.clear();
-            if status != Status::Ok {
+            if status == Status::Unknown {
+                let reason = "some of its services could not be checked".to_owned();
+                diagnosis.summary.clone_from(&reason);
+                diagnosis.findings.push(Finding::CallsUnchecked { services: Vec::new(), reason });
+            } else if status != Status::Ok {
                 let reason = "its services have findings; run `consul doctor` for this host's";
                 reason.clone_into(&mut diagnosis.summary);
                 diagnosis.findings.push(Finding::Coded {
@@ -514,6 +518,7 @@ fn host_reads_the_faults_of_a_peering_but_not_its_services_and_calls() {
         (Verdict::Impaired, Finding::PeerCannotWrite, true),
         (Verdict::Impaired, call(true), false),
         (Verdict::Ok, call(false), false),
+        (Verdict::Ok, Finding::EndpointsUnchecked { count: 1, reason: "private".into() }, false),
     ] {
         let services = serde_json::json!([{"Name": "private", "Healthy": 1, "Instances": 1}]);
         let full = serde_json::json!({
