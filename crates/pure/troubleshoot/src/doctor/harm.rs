@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use model::{Elapsed, NodeName, Str, Timestamp, mesh::traffic::FlowEnd};
+use model::{Elapsed, NodeName, ServiceKind, Str, Timestamp, mesh::traffic::FlowEnd};
 use serde::Deserialize;
 
 use super::causes::{Call, service_of};
@@ -88,6 +88,31 @@ pub struct ProxyUsage {
 }
 
 impl ProxyUsage {
+    /// A spare takes over the inbound calls, but not those of the proxy's own application.
+    fn is_replaceable(&self, proxy: &ProxyReport) -> bool {
+        let key = (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone());
+        !proxy.is_sidecar() || self.inbound_only.contains(&key)
+    }
+
+    /// Returns the nodes all of whose proxies have a working spare on another node, to which the
+    /// calling proxies would turn.
+    pub fn redundant_nodes(&self, proxies: &[ProxyReport], now: Timestamp) -> BTreeSet<String> {
+        let mut working = BTreeMap::<FlowEnd, Vec<&NodeName>>::new();
+        for proxy in proxies.iter().filter(|it| Status::of(&it.findings(now)).exit_code() == 0) {
+            working.entry(service_of(proxy)).or_default().push(&proxy.node);
+        }
+        let mut nodes: BTreeSet<String> = proxies.iter().map(|it| it.node.to_string()).collect();
+        for proxy in proxies {
+            let mut others = working.get(&service_of(proxy)).into_iter().flatten();
+            let is_edge =
+                matches!(proxy.kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway);
+            if is_edge || !self.is_replaceable(proxy) || others.all(|node| **node == proxy.node) {
+                nodes.remove(proxy.node.as_str());
+            }
+        }
+        nodes
+    }
+
     /// Classifies a proxy's finding. `has_spare` is set if another proxy of its service works.
     pub fn basis(
         &self,
@@ -98,10 +123,8 @@ impl ProxyUsage {
     ) -> Basis {
         let key = (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone());
         let is_risk = match code {
-            // A spare takes over the inbound calls, but not those of the proxy's own application.
-            Code::ProxyDisconnected => {
-                has_spare && (!proxy.is_sidecar() || self.inbound_only.contains(&key))
-            }
+            Code::ProxyDisconnected => has_spare && self.is_replaceable(proxy),
+            Code::ProxyUnresponsive if has_spare && self.is_replaceable(proxy) => true,
             // It may be starting.
             Code::ProxyNeverConnected | Code::ProxyUnreported => {
                 let service = service_of(proxy);
@@ -135,6 +158,21 @@ impl ProxyUsage {
             Basis::Risk
         } else {
             Basis::Fault
+        }
+    }
+}
+
+/// Lowers the findings of the `agents` about frozen proxies, if all are on one of the
+/// `redundant_nodes` and nothing in the `mesh` is broken. A second node could have the spares.
+pub fn settle_frozen(agents: &mut [Finding], mesh: &[Finding], redundant_nodes: &BTreeSet<String>) {
+    let frozen = Vec::from_iter(agents.iter_mut().filter(|it| it.code == Code::ProxyFrozen));
+    let hosts: BTreeSet<String> = frozen.iter().map(|it| it.remedy.host.clone()).collect();
+    if hosts.len() == 1 && hosts.is_subset(redundant_nodes) && !mesh.iter().any(Finding::is_broken)
+    {
+        for finding in frozen {
+            finding.set_status(Status::Warning);
+            "Calls hang until their proxies turn to another instance."
+                .clone_into(&mut finding.effect);
         }
     }
 }

@@ -278,6 +278,8 @@ fn spare_covers_a_gateway_and_a_start_but_no_crashed_caller() {
         ("mesh-gateway", ConfigState::Disconnected, Status::Warning),
         ("web", ConfigState::NeverConnected, Status::Warning),
         ("web", ConfigState::Disconnected, Status::Broken),
+        ("mesh-gateway", ConfigState::Unresponsive, Status::Warning),
+        ("web", ConfigState::Unresponsive, Status::Broken),
         ("mesh-gateway", ConfigState::Denied, Status::Broken),
     ] {
         let both = [proxy(service, "n1", state), proxy(service, "n2", ConfigState::Current)];
@@ -305,6 +307,26 @@ fn frozen_proxy_absorbs_the_calls_that_hang() {
     fold_into_frozen(&mut agents, &mut mesh);
     assert!(agents[0].effect.starts_with("Affects web -> api."), "{agents:?}");
     assert_eq!(mesh, [Finding::new(Code::IntentionDenied, "denied")]);
+}
+
+#[test]
+fn frozen_proxy_is_a_warning_only_while_a_spare_takes_all_of_its_calls() {
+    use ConfigState::{Current, Disconnected};
+    for (service, spare, hosts, fails, expected) in [
+        ("mesh-gateway", Current, &["n1"][..], false, Status::Warning),
+        ("mesh-gateway", Current, &["n1"], true, Status::Broken),
+        ("mesh-gateway", Current, &["n1", "n2"], false, Status::Broken),
+        ("mesh-gateway", Disconnected, &["n1"], false, Status::Broken),
+        ("web", Current, &["n1"], false, Status::Broken),
+    ] {
+        let both = [proxy(service, "n1", Current), proxy(service, "n2", spare)];
+        let nodes = ProxyUsage::default().redundant_nodes(&both, Timestamp::default());
+        let mut agents =
+            Vec::from_iter(hosts.iter().map(|it| Finding::from(Code::ProxyFrozen).on_host(*it)));
+        let mesh = Vec::from_iter(fails.then(|| failing("web", "api").finding));
+        crate::doctor::harm::settle_frozen(&mut agents, &mesh, &nodes);
+        assert_eq!(Status::of(&agents), expected, "{service} {spare} {hosts:?}");
+    }
 }
 
 #[test]

@@ -32,8 +32,8 @@ macro_rules! table {
             ProxyDisconnected "proxy.disconnected" Broken | Unknown | Warning, Calls/Warnings, "It has stopped, or has lost its agent and runs without updates.", "Read its log, and start it on its node.";
             ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, Calls/Warnings, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with a token that has its service identity, and register it again if the rejected token had registered it.";
             ProxyTokenInsufficient "proxy.token-insufficient" Broken, Calls/Warnings, "A mesh gateway opens no listener, because its token has no `mesh` rule.", remedies::NEW_TOKEN;
-            ProxyUnresponsive "proxy.unresponsive" Broken, Calls/Warnings, "It is frozen or overloaded, and sends no acknowledgements.", "It may be frozen or overloaded. See its log, or restart it.";
-            ProxyFrozen "proxy.frozen" Broken, Calls/Warnings, "The proxy accepts connections, but does not respond.", "Read the proxy's log, and restart it.";
+            ProxyUnresponsive "proxy.unresponsive" Broken | Warning, Calls/Warnings, "It is frozen or overloaded, and sends no acknowledgements.", "It may be frozen or overloaded. See its log, or restart it.";
+            ProxyFrozen "proxy.frozen" Broken | Warning, Calls/Warnings, "The proxy accepts connections, but does not respond.", "Read the proxy's log, and restart it.";
             ProxyRejected "proxy.rejected" Broken | Warning | Unknown, Calls/Warnings, "Envoy rejected a resource, or the built-in proxy cannot open a port. The details quote the reason.", "Correct the setting that the finding names, such as `AccessLogs.Path`, `CAFile` or `local_bind_address`.";
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, Calls/Warnings, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
             ProxyLeafExpired "proxy.leaf-expired" Broken, Calls/Warnings, "A leaf certificate was not renewed.", remedies::RENEW_LEAF;

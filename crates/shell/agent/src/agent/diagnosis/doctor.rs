@@ -274,12 +274,13 @@ fn with_mesh(
     mesh: Option<MeshSurvey>,
     unreachable_clients: &[String],
 ) -> ClusterReport {
-    if let Some(MeshSurvey { mut findings, calls }) = mesh {
+    if let Some(MeshSurvey { mut findings, calls, redundant_nodes }) = mesh {
         // A missing leader explains the other gaps, but the skipped calls must be mentioned.
         let is_skip =
             |it: &Finding| it.code == Code::MeshNotChecked && it.status == Status::Unknown;
         findings
             .retain(|finding| report.leader.is_some() || finding.is_broken() || is_skip(finding));
+        harm::settle_frozen(&mut report.findings, &findings, &redundant_nodes);
         harm::settle_agents(&mut report, unreachable_clients);
         causes::fold_into_frozen(&mut report.findings, &mut findings);
         report.findings.extend(findings);

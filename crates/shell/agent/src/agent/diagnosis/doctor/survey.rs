@@ -61,12 +61,15 @@ const TOO_SLOW: &str = "the test takes too long";
 pub(super) struct MeshSurvey {
     pub(super) findings: Vec<Finding>,
     pub(super) calls: Vec<FailingCall>,
+    /// The nodes whose proxies all have a spare.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) redundant_nodes: BTreeSet<String>,
 }
 
 impl MeshSurvey {
     pub(super) fn unchecked(status: Status, cause: &str) -> Self {
         let finding = not_checked("the proxies, peerings and calls", cause).with_status(status);
-        Self { findings: vec![finding], calls: Vec::new() }
+        Self { findings: vec![finding], ..Self::default() }
     }
 }
 
@@ -127,6 +130,7 @@ fn diagnose_partitions<'a>(
         for found in join_all(pending).await {
             all.findings.extend(found.findings);
             all.calls.extend(found.calls);
+            all.redundant_nodes.extend(found.redundant_nodes);
         }
         all
     })
@@ -162,9 +166,9 @@ impl Survey<'_> {
     fn run(&self) -> BoxFuture<'_, MeshSurvey> {
         Box::pin(async move {
             let (calls, peerings) = tokio::join!(self.diagnose_calls(), self.diagnose_peerings());
-            let (mut causes, declared, mut gaps) = calls.unwrap_or_else(|error| {
+            let (mut causes, declared, mut gaps, redundant_nodes) = calls.unwrap_or_else(|error| {
                 let unchecked = MeshSurvey::unchecked(Status::Unknown, &error.to_string());
-                (Causes::default(), BTreeSet::new(), unchecked.findings)
+                (Causes::default(), BTreeSet::new(), unchecked.findings, BTreeSet::new())
             });
             for fault in PeeringFault::merge(peerings.faulty) {
                 causes.add_peering(fault);
@@ -174,7 +178,7 @@ impl Survey<'_> {
             let calls = causes.calls().map(describe).collect();
             let mut findings = causes.into_findings(&declared);
             findings.extend(gaps);
-            MeshSurvey { findings, calls }
+            MeshSurvey { findings, calls, redundant_nodes }
         })
     }
 
@@ -258,7 +262,8 @@ impl Survey<'_> {
         Ok(findings)
     }
 
-    /// Returns the causes, the declared calls, and the findings about what was left out.
+    /// Returns the causes, the declared calls, the findings about what was left out, and the
+    /// redundant nodes.
     fn diagnose_calls(&self) -> BoxFuture<'_, Result<Diagnosed, RpcError>> {
         Box::pin(async move {
             let mut facts = self.read().await?;
@@ -274,6 +279,8 @@ impl Survey<'_> {
             let now = self.agent.cluster().now();
             let mut calls = merge_calls(&traffic, predicted);
             let sees = |end: &FlowEnd| self.viewer.sees_service(end);
+            let redundant_nodes =
+                if is_partial { BTreeSet::new() } else { usage.redundant_nodes(&proxies, now) };
             let support = Support { reporting_nodes: reporting_nodes(self.agent), usage };
             let other_calls =
                 calls.extract_if(.., |it| !self.viewer.sees_call(it.ends())).collect();
@@ -297,7 +304,7 @@ impl Survey<'_> {
             }
             join_all(traces).await;
             causes.merge(MAX_TRACES);
-            Ok((causes, declared, gaps))
+            Ok((causes, declared, gaps, redundant_nodes))
         })
     }
 
@@ -390,7 +397,7 @@ impl Survey<'_> {
     }
 }
 
-type Diagnosed = (Causes, BTreeSet<(FlowEnd, FlowEnd)>, Vec<Finding>);
+type Diagnosed = (Causes, BTreeSet<(FlowEnd, FlowEnd)>, Vec<Finding>, BTreeSet<String>);
 
 fn reporting_nodes(agent: &Agent) -> BTreeSet<NodeName> {
     let members = agent.pool().members();
