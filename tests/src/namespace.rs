@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{prerequisite, programs};
+use crate::{notice, prerequisite, programs};
 
 /// Environment variable that holds the network namespace which the test process has left.
 const OUTER_NAMESPACE_ENV: &str = "PRODUCT_TESTS_OUTER_NAMESPACE";
@@ -121,6 +121,7 @@ fn run_again(mut launcher: Command) {
         project::skip(reason);
     }
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}\n{stderr}");
+    notice::find_measurements(&stdout).for_each(notice::print_measurement);
 }
 
 /// Returns the reason of a skip if that is the first panic in a test's output.

@@ -6,8 +6,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use product_tests::log;
 use product_tests::project::SKIP_PREFIX;
+use product_tests::{log, notice};
 
 use super::process::Exit;
 use super::record::Status;
@@ -31,6 +31,7 @@ pub(super) struct Outcome {
     reason: String,
     /// Standard output and standard error, interleaved. Empty after a pass.
     output: String,
+    measurements: Vec<String>,
     pub(super) log_file: PathBuf,
 }
 
@@ -52,9 +53,10 @@ impl Outcome {
             Some(_) if !has_result => (Status::Failed, "it exited without a result".to_owned()),
             Some(_) => (Status::Passed, String::new()),
         };
+        let measurements = notice::find_measurements(&output).map(str::to_owned).collect();
         let output = if status == Status::Passed { String::new() } else { output };
         let Exit { elapsed, cpu_seconds, .. } = *exit;
-        Self { id, status, elapsed, cpu_seconds, reason, output, log_file }
+        Self { id, status, elapsed, cpu_seconds, reason, output, measurements, log_file }
     }
 
     pub(super) fn not_started(id: String, error: &io::Error) -> Self {
@@ -65,6 +67,7 @@ impl Outcome {
             cpu_seconds: 0.0,
             reason: format!("cannot run or record the test: {error}"),
             output: String::new(),
+            measurements: Vec::new(),
             log_file: PathBuf::new(),
         }
     }
@@ -73,13 +76,14 @@ impl Outcome {
         let is_notable =
             self.elapsed >= MIN_PRINTED_TIME || number.is_multiple_of(PROGRESS_INTERVAL);
         let verdict = match self.status {
-            Status::Passed if !is_notable => return,
+            Status::Passed if !is_notable && self.measurements.is_empty() => return,
             Status::Passed => "ok",
             Status::Skipped => "skipped",
             Status::Failed => "FAILED",
         };
         let time = format_duration(self.elapsed);
         println!("[{number:>4}/{total}] {verdict:<7} {time:>11}  {}", self.id);
+        self.measurements.iter().for_each(|line| println!("    {line}"));
         if self.status == Status::Failed {
             println!("{}", log::tail(&self.output, MAX_PRINTED_LINES));
             println!("-- {}\n-- {}\n", self.reason, self.log_file.display());
