@@ -206,16 +206,9 @@ impl Host {
 
     /// Kills every process with SIGKILL. The host keeps its files, and can start commands again.
     pub fn kill(&self) {
-        let namespace = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/uts")).ok();
-        let Some(own) = namespace(self.holder.id()) else { return };
         let mut killed = Vec::new();
         poll::repeat_while(|| {
-            let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-            let pids: Vec<Pid> = entries
-                .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
-                .filter(|&pid| pid != self.holder.id() && namespace(pid).as_ref() == Some(&own))
-                .filter_map(|pid| Pid::from_raw(pid.try_into().ok()?))
-                .collect();
+            let pids = self.process_ids();
             // Stop all of them first, so that none reacts to the end of another.
             for signal in [Signal::STOP, Signal::KILL] {
                 for &pid in &pids {
@@ -227,6 +220,31 @@ impl Host {
             let has_threads = |dir: &String| fs::read_dir(dir).is_ok_and(|all| all.count() > 1);
             !pids.is_empty() || killed.iter().any(has_threads)
         });
+    }
+
+    /// Sends a signal, such as `STOP`, to the host's built-in sidecars and gateways.
+    #[track_caller]
+    pub fn signal_proxies(&self, signal: &str) {
+        let is_proxy = |pid: &String| {
+            let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            arguments.split('\0').nth(1) == Some("connect")
+        };
+        let pids = self.process_ids().into_iter().map(|pid| pid.as_raw_nonzero().to_string());
+        let proxies: Vec<_> = pids.filter(is_proxy).collect();
+        assert!(!proxies.is_empty(), "{} runs no proxy", self.name);
+        namespace::shell(&format!("kill -{signal} {}", proxies.join(" ")));
+    }
+
+    /// Lists the host's processes, except the one that keeps its namespaces alive.
+    fn process_ids(&self) -> Vec<Pid> {
+        let namespace = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/uts")).ok();
+        let Some(own) = namespace(self.holder.id()) else { return Vec::new() };
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        entries
+            .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
+            .filter(|&pid| pid != self.holder.id() && namespace(pid).as_ref() == Some(&own))
+            .filter_map(|pid| Pid::from_raw(pid.try_into().ok()?))
+            .collect()
     }
 
     /// Writes a file, relative to the home directory, and creates its parent directories.
@@ -260,6 +278,15 @@ impl Host {
 
     pub fn unblock_all(&self) {
         self.iptables("-F");
+    }
+
+    /// Replaces all rules of the packet filter at once. Each rule starts with `-A`.
+    #[track_caller]
+    pub fn replace_filter(&self, rules: &[String]) {
+        // Skips the test if there is no packet filter.
+        self.iptables("-S");
+        self.write("filter.rules", &format!("*filter\n{}\nCOMMIT\n", rules.join("\n")));
+        self.ok("XTABLES_LOCKFILE=.xtables.lock iptables-restore <filter.rules");
     }
 
     /// Runs `iptables`, and skips the test if the kernel does not offer it in this namespace.

@@ -37,6 +37,7 @@ pub(super) enum Part {
     Consul,
     Upgrade,
     Links,
+    Paths,
     Package,
     Containers,
     Fleet,
@@ -53,12 +54,13 @@ pub(super) enum Part {
 }
 
 /// The parts with their names, in the order in which they run.
-const PARTS: [(Part, &str); 18] = [
+const PARTS: [(Part, &str); 19] = [
     (Part::Linters, "linters"),
     (Part::Gate, "gate"),
     (Part::Consul, "consul"),
     (Part::Upgrade, "upgrade"),
     (Part::Links, "links"),
+    (Part::Paths, "paths"),
     (Part::Package, "package"),
     (Part::Containers, "containers"),
     (Part::Fleet, "fleet"),

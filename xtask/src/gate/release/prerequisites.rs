@@ -34,7 +34,7 @@ const fn max_jobs(part: Part) -> Option<usize> {
         // Each scenario runs a Kubernetes control plane and several clusters.
         Part::Chart => Some(1),
         // Each test runs eight or more agents and proxies, or Vault with short leases.
-        Part::Upgrade | Part::Ecosystem | Part::Pairwise => Some(3),
+        Part::Upgrade | Part::Paths | Part::Ecosystem | Part::Pairwise => Some(3),
         _ => None,
     }
 }
@@ -72,7 +72,12 @@ pub(super) fn prepare(
     openssl::require()?;
     if !matches!(
         part,
-        Part::Upgrade | Part::Links | Part::Seeds | Part::Instructions | Part::Install
+        Part::Upgrade
+            | Part::Links
+            | Part::Paths
+            | Part::Seeds
+            | Part::Instructions
+            | Part::Install
     ) {
         namespace::prepare()?;
         mesh::envoy::prepare()?;
@@ -109,7 +114,7 @@ pub(super) fn prepare(
             link::prepare()?;
         }
         Part::Seeds => settings.set_seed(properties::choose_seed()?),
-        Part::Instructions => namespace::prepare()?,
+        Part::Paths | Part::Instructions => namespace::prepare()?,
         Part::Package => {
             ecosystem::prepare_host_root()?;
             let package = match &candidate.package {
