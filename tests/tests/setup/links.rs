@@ -3,12 +3,15 @@
 //! No test asserts a time. A call that waits behind other calls' data fails by the product's own
 //! timeouts, and the benchmark `links` measures smaller delays.
 
+mod ejections;
 mod emulator;
 
 use product_tests::binary;
 use product_tests::hosts::{self, Host, Network};
 use product_tests::link::ForwardProxy::{Buffering, Slow, Squid, Tinyproxy};
 use product_tests::link::{self, Pair, Route, Shape};
+
+use ejections::assert_no_ejection;
 
 fn start_pair(network: &Network, shape: Shape, route: Route) -> Pair {
     let [hub, site] = network.hosts(["hub", "site"]);
@@ -45,10 +48,10 @@ fn run(shape: Shape, route: Route) {
         if shape.loss_percent == 0 {
             // Five seconds of data, to leave TCP's slow start and fill the queues.
             let bytes = 5 * 125_000 * u64::from(shape.megabits_per_second);
-            assert_calls_share_the_path(&pair, bytes, 0);
+            assert_no_ejection(&pair, || assert_calls_share_the_path(&pair, bytes, 0));
         } else {
             // Losses keep CUBIC far below the rate, and can make a handshake exceed its timeout.
-            assert_calls_share_the_path(&pair, 200_000, 1);
+            assert_no_ejection(&pair, || assert_calls_share_the_path(&pair, 200_000, 1));
         }
     });
 }
@@ -119,7 +122,7 @@ fn peering_works_through_a_slow_proxy_at_a_round_trip_of_a_second() {
     hosts::test(|network| {
         let shape = Shape::new(20, std::time::Duration::from_secs(1));
         let pair = start_pair(network, shape, Route::TunnelThrough(Slow));
-        assert_new_export_arrives(&pair.hub, &pair.site);
+        assert_no_ejection(&pair, || assert_new_export_arrives(&pair.hub, &pair.site));
     });
 }
 
@@ -130,7 +133,7 @@ fn busy_tunnel_is_not_closed_as_silent() {
         let shape = Shape { megabits_per_second: 5, ..Shape::SLOW };
         let pair = start_pair(network, shape, Route::TunnelThrough(Tinyproxy));
         // At least 72 s at this rate, which exceeds the tunnel's and the proxy's timeouts.
-        Pair::download(&pair.hub, 40).advance(45_000_000);
+        assert_no_ejection(&pair, || Pair::download(&pair.hub, 40).advance(45_000_000));
     });
 }
 
