@@ -146,10 +146,14 @@ fn call_each(testbed: &Testbed, tally: &Tally, routes: &[Route], stop: &Stop) {
         stop.pause(Duration::from_secs(1));
     }
     for &route in routes.iter().take_while(|_| !stop.is_set()) {
-        let response = call(testbed, route, &format!("{CALL_PREFIX}{route}"));
-        tally.record(&workload(route), response.and_then(|text| evaluate(route, &text)));
+        tally.record(&workload(route), check(testbed, route));
         stop.pause(CYCLE / routes.len() as u32);
     }
+}
+
+/// Makes one call, which must have the outcome that the intentions call for.
+pub(crate) fn check(testbed: &Testbed, route: Route) -> Result<(), String> {
+    evaluate(route, &call(testbed, route, &format!("{CALL_PREFIX}{route}"))?)
 }
 
 /// Allows the denied routes, and waits until each carries a call. A denied TCP call looks like any

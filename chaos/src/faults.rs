@@ -43,6 +43,7 @@ fn inject(testbed: &Testbed, fault: Fault) -> Result<(), String> {
             confirm_clock(testbed, node, seconds)
         }
         Fault::Storage(node, fault) => fault.inject(testbed, node),
+        Fault::Silence(..) => Err(format!("\"{fault}\" cannot run beside other faults")),
         Fault::Isolate(_)
         | Fault::CutLink(..)
         | Fault::DropOutbound(_)

@@ -6,8 +6,8 @@
 //! 1. `setup` creates two clusters with the last release, and `mesh` connects each `service`.
 //! 2. The `load` begins: `kv`, `calls`, `churn`, `peerings` and `bad_clients`.
 //! 3. `upgrade` replaces every process, and an outbound-only site is added.
-//! 4. Each round applies the `faults` that the `schedule` chooses, including those of `clock` and
-//!    `damage`, and then checks `health`, `replicas`, each `catalog` and `doctor`.
+//! 4. Each round applies the `faults` that the `schedule` chooses, including those of `clock`,
+//!    `damage` and `paths`, and then checks `health`, `replicas`, each `catalog` and `doctor`.
 //! 5. The final checks cover the KV `history`, the calls that arrived and resource `usage`.
 #![allow(
     clippy::print_stdout,
@@ -30,6 +30,7 @@ mod kv;
 mod load;
 mod mesh;
 mod node;
+mod paths;
 mod peerings;
 mod progress;
 mod replicas;

@@ -16,7 +16,8 @@ use crate::kv::KvLoad;
 use crate::load::{self, Tally};
 use crate::mesh::{self, OtherCallers};
 use crate::node::{Cluster, Node};
-use crate::schedule::{Plan, Schedule};
+use crate::paths::PathCalls;
+use crate::schedule::{Fault, Plan, Schedule};
 use crate::service::Route;
 use crate::settings::Settings;
 use crate::testbed::Testbed;
@@ -73,6 +74,7 @@ fn run_on(testbed: &Testbed) -> Result<bool, String> {
         seeds,
         schedule,
         usage: Usage::default(),
+        path_calls: PathCalls::default(),
         doctor_failures: Vec::new(),
         rounds_start: Instant::now(),
     };
@@ -84,6 +86,7 @@ fn run_on(testbed: &Testbed) -> Result<bool, String> {
     let mut has_passed = report("rounds", rounds);
     println!("        faults: {}", run.schedule.summary());
     println!("        load: {}", tally.summary());
+    println!("        silent paths: {}", run.path_calls.summary());
     if !run.doctor_failures.is_empty() {
         has_passed &= report("doctor", Err(run.doctor_failures.join("\n")));
     } else if is_complete {
@@ -143,6 +146,7 @@ struct Run<'a> {
     seeds: Random,
     schedule: Schedule,
     usage: Usage,
+    path_calls: PathCalls,
     /// Findings that outlasted their deadline. They fail the run, but do not end it.
     doctor_failures: Vec<String>,
     rounds_start: Instant,
@@ -234,13 +238,23 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Carries out the plans of both clusters at the same time.
+    /// Carries out the plans of both clusters at the same time. A silent path comes first and
+    /// alone, so that the other path is known to work.
     fn apply(&mut self, plans: &[Plan]) -> Result<(), String> {
         let testbed = self.testbed;
+        let mut concurrent = Vec::new();
+        for plan in plans {
+            if let [fault @ Fault::Silence(node, silence)] = plan.faults[..] {
+                progress::print(&format!("  {fault}"));
+                self.path_calls.run(testbed, node, silence)?;
+            } else {
+                concurrent.push(plan);
+            }
+        }
         let firewall = &self.firewall;
         std::thread::scope(|scope| {
             let mut threads = Vec::new();
-            for plan in plans {
+            for plan in concurrent {
                 progress::print(&format!("  {plan}"));
                 threads.push(scope.spawn(move || faults::run(testbed, firewall, plan)));
             }

@@ -20,6 +20,8 @@ pub(crate) enum Kind {
     Pause,
     Partition,
     OneWay,
+    SilentHost,
+    FrozenSidecar,
     MeshCa,
     AgentCa,
     GossipKey,
@@ -35,11 +37,13 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 18] = [
         Self::Crash,
         Self::Pause,
         Self::Partition,
         Self::OneWay,
+        Self::SilentHost,
+        Self::FrozenSidecar,
         Self::MeshCa,
         Self::AgentCa,
         Self::GossipKey,
@@ -60,6 +64,8 @@ impl Kind {
             Self::Pause => "pause",
             Self::Partition => "partition",
             Self::OneWay => "one-way",
+            Self::SilentHost => "silent-host",
+            Self::FrozenSidecar => "frozen-sidecar",
             Self::MeshCa => "mesh-ca",
             Self::AgentCa => "agent-ca",
             Self::GossipKey => "gossip-key",
@@ -93,7 +99,9 @@ impl Kind {
     const fn may_hit(self, node: Node) -> bool {
         match self {
             Self::Crash => !node.is_long_lived(),
-            Self::ClientHost => !node.is_long_lived() && !node.is_server,
+            Self::ClientHost | Self::SilentHost | Self::FrozenSidecar => {
+                !node.is_long_lived() && !node.is_server
+            }
             Self::FullDisk => node.is_server,
             Self::ServerHost
             | Self::RaftFiles
@@ -123,6 +131,8 @@ pub(crate) enum Fault {
     DropInbound(Node),
     /// Loss of all packets from this cluster to its peers.
     DropToPeers(Cluster),
+    /// Silence of the node's sidecars, whose services have other instances.
+    Silence(Node, Silence),
     RotateMeshCa(Cluster),
     RotateAgentCa(Cluster),
     RotateGossipKey(Cluster),
@@ -131,6 +141,12 @@ pub(crate) enum Fault {
     /// A jump by this many seconds, and later back.
     JumpClock(Node, i64),
     Storage(Node, StorageFault),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Silence {
+    DroppedPackets,
+    FrozenProcess,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,6 +185,8 @@ impl Fault {
             (Kind::OneWay, 0..2) => Self::DropOutbound(node),
             (Kind::OneWay, 2..4) => Self::DropInbound(node),
             (Kind::OneWay, _) => Self::DropToPeers(node.cluster),
+            (Kind::SilentHost, _) => Self::Silence(node, Silence::DroppedPackets),
+            (Kind::FrozenSidecar, _) => Self::Silence(node, Silence::FrozenProcess),
             (Kind::MeshCa, _) => Self::RotateMeshCa(node.cluster),
             (Kind::AgentCa, _) => Self::RotateAgentCa(node.cluster),
             (Kind::GossipKey, _) => Self::RotateGossipKey(node.cluster),
@@ -207,6 +225,12 @@ impl fmt::Display for Fault {
             Self::DropOutbound(node) => write!(f, "drop from {node}"),
             Self::DropInbound(node) => write!(f, "drop to {node}"),
             Self::DropToPeers(cluster) => write!(f, "drop from {cluster} to its peers"),
+            Self::Silence(node, Silence::DroppedPackets) => {
+                write!(f, "drop to the sidecars of {node}")
+            }
+            Self::Silence(node, Silence::FrozenProcess) => {
+                write!(f, "freeze the sidecars of {node}")
+            }
             Self::RotateMeshCa(cluster) => write!(f, "rotate the mesh CA of {cluster}"),
             Self::RotateAgentCa(cluster) => write!(f, "rotate the agent CA of {cluster}"),
             Self::RotateGossipKey(cluster) => write!(f, "rotate the gossip key of {cluster}"),
