@@ -1,6 +1,6 @@
 //! Tests of the calls inside a tunnel: their endings, and readers that stall.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
 use proxy::Limits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -66,9 +66,10 @@ async fn reset_crosses_a_tunnel_after_the_data_before_it() {
     const SIZE: usize = 1 << 20;
     let pair = Pair::start().await;
     let (mut caller, mut callee) = pair.call().await;
+    let sent = || pair.site.counters.read().inbound_bytes_sent;
+    let total = sent() + SIZE as u64;
     callee.write_all(&vec![7; SIZE]).await.unwrap();
-    let is_relayed =
-        || async { (pair.site.counters.read().inbound_bytes_sent == SIZE as u64).then_some(()) };
+    let is_relayed = || async { (sent() == total).then_some(()) };
     poll_until("the response has left the application", is_relayed).await;
     reset(callee);
     assert_eq!(read_all(&mut caller).await, (SIZE, true));
@@ -94,6 +95,18 @@ async fn lost_tunnel_resets_both_ends_of_its_calls_and_is_dialed_again() {
         assert_eq!((error.cause.as_str(), error.is_resolved), ("closed", true));
     }
     assert_open(&mut pair.call().await).await;
+}
+
+#[tokio::test]
+async fn site_replaces_a_tunnel_that_falls_silent_and_keeps_its_call() {
+    let limits = Limits { ping_interval: Duration::from_secs(600), ..Limits::default() };
+    let pair = Pair::start_with(limits, usize::MAX).await;
+    let mut call = pair.call().await;
+    assert_open(&mut call).await;
+    pair.proxy.interrupt.send_replace(true);
+    let is_dialed = || async { (pair.proxy.forwarded.load(SeqCst) > 2).then_some(()) };
+    poll_until("the site dials another tunnel", is_dialed).await;
+    assert_eq!([&pair.hub.proxy, &pair.site].map(|it| it.counters.read().open), [1, 1]);
 }
 
 #[tokio::test]
