@@ -88,9 +88,15 @@ impl<'r> SentRequest<'r> {
                 link.verify(self.reads, is_grpc(self.headers))
             }
             link => {
-                monitor.update_endpoint(&lease.target, |state, to| {
-                    state.record_missing_response(to, *sent_at, now());
-                });
+                // A probe without TLS reaches the application, so it must be able to spare calls.
+                let cluster = &lease.target.cluster;
+                let has_alternatives =
+                    cluster.health.as_ref().is_some_and(|it| it.has_alternatives());
+                if has_alternatives || cluster.tls.is_some() {
+                    monitor.update_endpoint(&lease.target, |state, to| {
+                        state.record_missing_response(to, *sent_at, now());
+                    });
+                }
                 if link.is_none() {
                     lease.close_unverified(now().saturating_sub(*sent_at));
                 }
