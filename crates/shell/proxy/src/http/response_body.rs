@@ -9,9 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use mesh::request::GrpcFraming;
+use mesh::{endpoint_health::RequestOutcome, request::GrpcFraming};
 use model::mesh::traffic::{LastError, Reason};
 
 use super::{
@@ -113,11 +114,27 @@ impl ForwardedBody {
     fn fail(&mut self, error: BodyError) -> Result<Frame<Bytes>, BodyError> {
         self.count_failure(failure(Reason::Reset, &error));
         self.has_failed = true;
+        if let Some(lease) = &self.lease {
+            lease.record_late_error();
+        }
         let is_between_messages = self.grpc.take().is_some_and(GrpcFraming::is_between_messages);
         if is_between_messages && error.downcast_ref().is_some_and(is_connection_lost) {
             Ok(Frame::trailers(unavailable_trailers()))
         } else {
             Err(error)
+        }
+    }
+
+    fn record_trailers(&mut self, trailers: &HeaderMap) {
+        if let Some(lease) = &self.lease
+            && RequestOutcome::of(StatusCode::OK, trailers) != RequestOutcome::Success
+        {
+            lease.record_late_error();
+        }
+        if let Some(error) =
+            self.call.as_ref().and_then(|it| status_failure(&it.flow, 200, trailers))
+        {
+            self.count_failure(error);
         }
     }
 
@@ -176,11 +193,8 @@ impl Body for ForwardedBody {
         {
             framing.advance(data);
         }
-        if let Some(trailers) = frame.as_ref().and_then(Frame::trailers_ref)
-            && let Some(error) =
-                self.call.as_ref().and_then(|it| status_failure(&it.flow, 200, trailers))
-        {
-            self.count_failure(error);
+        if let Some(trailers) = frame.as_ref().and_then(Frame::trailers_ref) {
+            self.record_trailers(trailers);
         }
         self.record_progress(frame.as_ref().is_none_or(Frame::is_trailers));
         Poll::Ready(frame.map(Ok))
