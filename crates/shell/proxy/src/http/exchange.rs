@@ -102,6 +102,8 @@ impl Session {
         let is_grpc = is_grpc(&head.headers);
         if head.version != Version::HTTP_2 {
             self.has_served_http1.store(true, Relaxed);
+        } else if self.backlogs.should_retire() {
+            self.closing.notify_one();
         }
         let mut is_body_abandoned = !body.is_end_stream();
         let chain = self.chain.current();

@@ -6,6 +6,7 @@ use http::{HeaderMap, Request, Response};
 use mesh::plan::Protocol;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
     sync::mpsc,
 };
 
@@ -258,15 +259,9 @@ async fn stalled_streams_of_small_messages_spare_the_stream_of_another_caller() 
     let _calls = [(); 12].map(|()| stalled.clone().send_request(grpc("/a"), true).unwrap());
     let (mut server, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
     server.write_all(&frame(SETTINGS, 0, &[])).await.unwrap();
-    let mut read_request = async |stream: u8| {
-        let mut received = Vec::new();
-        while !received.ends_with(&[HEADERS[0], HEADERS[1], 0, 0, 0, stream]) {
-            received.push(with_timeout("a request", server.read_u8()).await.unwrap());
-        }
-    };
-    read_request(23).await;
+    skip_to(&mut server, HEADERS, 23).await;
     let (response, _upload) = client(&proxy).await.send_request(grpc("/b"), true).unwrap();
-    read_request(25).await;
+    skip_to(&mut server, HEADERS, 25).await;
     // The acknowledgement of the proxy's settings puts its stream window into effect.
     let mut bytes = frame([4, 1], 0, &[]);
     for stream in (1..25).step_by(2) {
@@ -277,6 +272,57 @@ async fn stalled_streams_of_small_messages_spare_the_stream_of_another_caller() 
     with_timeout("the messages", server.write_all(&bytes)).await.unwrap();
     let mut response = with_timeout("a response", response).await.unwrap().into_body();
     assert_eq!(data(&mut response).await, "alive");
+}
+
+/// Reads up to the end of the header of a frame.
+async fn skip_to(connection: &mut TcpStream, kind: [u8; 2], stream: u32) {
+    let mut received = Vec::new();
+    while !received.ends_with(&frame(kind, stream, &[])[3..]) {
+        received.push(with_timeout("a frame", connection.read_u8()).await.unwrap());
+    }
+}
+
+/// Returns enough small frames to use over half of a connection's budget for their overhead.
+fn small_frames(stream: u32) -> Vec<u8> {
+    frame(DATA, stream, &[7]).repeat(80_000)
+}
+
+#[tokio::test]
+async fn messages_that_cross_a_cancellation_retire_the_connection_to_the_server() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let client = client(&proxy).await;
+    let (watch, _upload) = client.clone().send_request(grpc("/watch"), true).unwrap();
+    let (mut first, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
+    first.write_all(&frame(SETTINGS, 0, &[])).await.unwrap();
+    skip_to(&mut first, HEADERS, 1).await;
+    let cancelled = client.clone().send_request(grpc("/feed"), true).unwrap();
+    skip_to(&mut first, HEADERS, 3).await;
+    drop(cancelled);
+    skip_to(&mut first, RST_STREAM, 3).await;
+    let bytes = [small_frames(3), frame(OPEN_HEADERS, 1, b"\x88")].concat();
+    with_timeout("the messages", first.write_all(&bytes)).await.unwrap();
+    let mut watch = with_timeout("a response", watch).await.unwrap().into_body();
+
+    let _call = client.clone().send_request(grpc("/next"), true).unwrap();
+    assert_eq!(next(&mut server(&proxy).await).await.0.uri().path(), "/next");
+    first.write_all(&frame(DATA, 1, b"alive")).await.unwrap();
+    assert_eq!(data(&mut watch).await, "alive");
+}
+
+#[tokio::test]
+async fn unread_messages_retire_the_connection_of_the_client() {
+    const GO_AWAY: [u8; 2] = [7, 0];
+    const HEAD: &[u8] = b"\x83\x86\x84\x01\x02db";
+    let proxy = HttpProxy::start(|_| {}).await;
+    let mut client = connect(proxy.port).await;
+    client.write_all(&preface()).await.unwrap();
+    skip_to(&mut client, SETTINGS, 0).await;
+    let start = [frame([4, 1], 0, &[]), frame(OPEN_HEADERS, 1, HEAD)].concat();
+    let bytes = [start, small_frames(1), frame(HEADERS, 3, HEAD)].concat();
+    with_timeout("the messages", client.write_all(&bytes)).await.unwrap();
+    skip_to(&mut client, GO_AWAY, 0).await;
+    let _last_stream = client.read_u32().await.unwrap();
+    assert_eq!(Reason::from(client.read_u32().await.unwrap()), Reason::NO_ERROR);
 }
 
 #[tokio::test]
@@ -333,10 +379,7 @@ async fn only_a_grpc_stream_that_loses_its_server_between_messages_ends_with_una
         let (response, _upload) = client(&proxy).await.send_request(request, false).unwrap();
         let (mut server, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
         server.write_all(&frame(SETTINGS, 0, &[])).await.unwrap();
-        let mut received = Vec::new();
-        while !received.ends_with(&frame(OPEN_HEADERS, 1, &[])[3..]) {
-            received.push(with_timeout("a request", server.read_u8()).await.unwrap());
-        }
+        skip_to(&mut server, OPEN_HEADERS, 1).await;
         let start = [frame(OPEN_HEADERS, 1, head), frame(DATA, 1, body)].concat();
         server.write_all(&start).await.unwrap();
         let mut response = with_timeout("a response", response).await.unwrap().into_body();
