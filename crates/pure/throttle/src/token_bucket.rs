@@ -34,6 +34,11 @@ impl TokenBucket {
         }
         has_token
     }
+
+    /// Returns a token that was taken but not used.
+    pub fn put_back(&mut self) {
+        self.tokens = (self.tokens + 1.0).min(self.capacity);
+    }
 }
 
 #[cfg(test)]

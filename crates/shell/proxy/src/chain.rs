@@ -37,11 +37,18 @@ pub(crate) struct Chain {
     pub(crate) closed: Option<String>,
     /// Connections that count towards `max_connections`, including those of earlier versions.
     open: Gauge,
-    /// The bucket of `max_rate`. Versions with the same rate share it.
-    bucket: Option<Arc<Mutex<TokenBucket>>>,
+    /// The state of `max_rate`. Versions with the same rate share it.
+    buckets: Option<Arc<Mutex<RateBuckets>>>,
     /// `None` if the chain's calls are not counted.
     pub(crate) flow: Option<FlowSpec>,
     partition: Str,
+}
+
+#[derive(Debug)]
+struct RateBuckets {
+    calls: TokenBucket,
+    /// Limits the returned tokens, so that a caller cannot start handshakes without end.
+    refunds: TokenBucket,
 }
 
 fn flow_spec(plan: &Plan, listener: &Listener, chain: Option<&FilterChain>) -> Option<FlowSpec> {
@@ -73,14 +80,15 @@ impl Chain {
         if let Some(previous) = previous.filter(is_same) {
             return Arc::clone(previous);
         }
-        let bucket = match previous.filter(|it| it.config.max_rate == config.max_rate) {
-            Some(previous) => previous.bucket.clone(),
+        let buckets = match previous.filter(|it| it.config.max_rate == config.max_rate) {
+            Some(previous) => previous.buckets.clone(),
             None => config.max_rate.map(|rate| {
-                Arc::new(Mutex::new(TokenBucket::full(rate.into(), rate.into(), Instant::now())))
+                let full = TokenBucket::full(rate.into(), rate.into(), Instant::now());
+                Arc::new(Mutex::new(RateBuckets { calls: full, refunds: full }))
             }),
         };
         Arc::new(Self {
-            bucket,
+            buckets,
             config: config.clone(),
             http: HttpRules::new(config, &trust, previous.and_then(|it| it.http.as_ref())),
             trust,
@@ -103,7 +111,16 @@ impl Chain {
 
     /// Counts a call towards `max_rate`. Returns `false` if it must be refused.
     pub(crate) fn take_token(&self) -> bool {
-        self.bucket.as_ref().is_none_or(|bucket| bucket.lock().try_take(Instant::now()))
+        self.buckets.as_ref().is_none_or(|it| it.lock().calls.try_take(Instant::now()))
+    }
+
+    /// Returns the token of a connection that has ended before it could carry a call.
+    pub(crate) fn refund_token(&self) {
+        if let Some(mut buckets) = self.buckets.as_ref().map(|it| it.lock())
+            && buckets.refunds.try_take(Instant::now())
+        {
+            buckets.calls.put_back();
+        }
     }
 
     /// Returns the name of the setting that has rejected a connection.

@@ -202,7 +202,12 @@ impl Server {
         };
         match &chain.config.forwarding {
             Forwarding::Tcp { cluster, idle_timeout } => {
+                let hello_bytes = downstream.stream.peeked().len() as u64;
                 self.forward_tcp(&mut downstream, &chain, cluster, *idle_timeout).await;
+                // A dial that loses to another of the same call sends only its ClientHello.
+                if hello_bytes > 0 && downstream.stream.received <= hello_bytes {
+                    chain.refund_token();
+                }
             }
             Forwarding::Http(_) => Box::pin(self.forward_http(downstream, &stats)).await,
             Forwarding::Closed { .. } => downstream.stream.enable_reset_on_drop(),

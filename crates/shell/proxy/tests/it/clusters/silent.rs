@@ -18,7 +18,13 @@ use hyper_util::{
 };
 use mesh::plan::{Direction, Discovery, FilterChain, Forwarding, Http, Plan, Protocol, Route};
 use model::{config_entry::UpstreamLimits, mesh::traffic::Reason};
-use tokio::{io::copy_bidirectional, net::TcpListener, sync::watch, task::JoinSet, time::timeout};
+use tokio::{
+    io::{AsyncReadExt, copy_bidirectional},
+    net::TcpListener,
+    sync::watch,
+    task::JoinSet,
+    time::timeout,
+};
 
 use crate::{
     cluster::Cluster,
@@ -26,7 +32,7 @@ use crate::{
         Sidecar, add_upstream, allow_all_plan, connect, empty_plan, endpoints, free_port,
         intentions, listener, plain_cluster, public_chain, trust_peer,
     },
-    tunnel_fixture::named_chain,
+    tunnel_fixture::{named_chain, send_client_hello},
     wait::{poll_until, with_timeout},
 };
 
@@ -324,6 +330,23 @@ async fn rate_limit_ejects_no_gateway_and_counts_no_probe() {
     let overflows = first.counters.read().overflows + second.counters.read().overflows;
     let counters = web.sidecar.counters.read();
     assert_eq!((counters.ejections, counters.failed_dials), (0, overflows));
+}
+
+#[tokio::test]
+async fn rate_limit_counts_no_losing_dial_but_still_bounds_handshakes() {
+    let home = Cluster::new("home");
+    let db = Instance::start(&home).await;
+    let (port, gateway) = start_gateway(&home, &[db.port], Some(1)).await;
+    let abandon_dial = || async {
+        let (mut stream, _) = send_client_hello(port, "db").await;
+        let is_admitted = with_timeout("the response", stream.read_u8()).await.is_ok();
+        drop(stream);
+        let is_idle = || async { (gateway.counters.read().open == 0).then_some(()) };
+        poll_until("the dial ends", is_idle).await;
+        is_admitted
+    };
+    assert!(abandon_dial().await && abandon_dial().await);
+    poll_until("a dial is refused", || async { (!abandon_dial().await).then_some(()) }).await;
 }
 
 #[tokio::test]
