@@ -90,17 +90,16 @@ impl State {
     fn reject(&mut self, target: &str, error: &ProxyError) {
         let now = Instant::now();
         let after = |rejections| Pause { error: error.clone(), end: now + pause(rejections) };
+        self.rejections = self.rejections.saturating_add(1);
         let was_accepted = self.accepted.remove(target);
         let first = self.first_rejected.get_or_insert_with(|| target.to_owned());
         if first != target || self.shared.is_some() {
-            // The count lacks this rejection, so that two targets start with the short pause too.
             self.shared = Some(after(self.rejections));
             if was_accepted {
                 self.accepted.clear();
             }
         }
         self.is_confirmed = false;
-        self.rejections = self.rejections.saturating_add(1);
         let own = self.targets.get(target).map_or(1, |(count, _)| count.saturating_add(1));
         self.targets.insert(target.to_owned(), (own, after(own)));
         // Peers choose the targets, so forget those that are no longer dialed.
@@ -246,7 +245,7 @@ mod tests {
         let targets = ["a", "b", "c", "d", "e"];
         let guard = PasswordGuard::default();
         assert_eq!(count_rejections_of(&guard, &targets).await, 2);
-        for seconds in [20, 300, 1_800, 1_800] {
+        for seconds in [300, 1_800, 1_800] {
             advance(Duration::from_secs(seconds - 1)).await;
             assert_eq!(count_rejections_of(&guard, &targets).await, 0);
             advance(Duration::from_secs(1)).await;
