@@ -37,6 +37,48 @@ fn each_proxy_has_its_own_default_connect_timeouts() {
 }
 
 #[test]
+fn connect_timeout_counts_as_configured_even_if_it_equals_a_default() {
+    let mut cluster = with_proxy(json!({"Upstreams": [
+        {"DestinationName": "db", "LocalBindPort": 1},
+        {"DestinationName": "queue", "LocalBindPort": 2, "Config": {"connect_timeout_ms": 5000}},
+    ]}));
+    let configured = |plan: Plan| {
+        ["db:", "queue:"].map(|listener| {
+            plan.clusters[cluster_names(chain(&plan, listener))[0]].is_timeout_configured
+        })
+    };
+    assert_eq!(configured(built_in_plan(&cluster)), [false, true]);
+    for (timeout, expected) in [("0s", false), ("5s", true), ("10s", true)] {
+        cluster.write_config_entry(
+            &json!({"Kind": "service-resolver", "Name": "db", "ConnectTimeout": timeout}),
+        );
+        assert_eq!(configured(built_in_plan(&cluster)), [expected, true], "{timeout}");
+    }
+}
+
+#[test]
+fn only_the_clusters_of_linked_services_have_a_terminating_gateway() {
+    let mut cluster = with_proxy(json!({"Upstreams": [
+        {"DestinationName": "db", "LocalBindPort": 1},
+        {"DestinationName": "mail", "LocalBindPort": 2},
+    ]}));
+    cluster.register("node-3", &json!({"ID": "m", "Service": "mail", "Port": 25}), "passing");
+    let linked = |plan: Plan| {
+        ["db:", "mail:"].map(|listener| {
+            plan.clusters[cluster_names(chain(&plan, listener))[0]].has_terminating_gateway
+        })
+    };
+    assert_eq!(linked(built_in_plan(&cluster)), [false, false]);
+    for (name, expected) in [("DB", [true, false]), ("*", [false, true])] {
+        cluster.write_config_entry(
+            &json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": name}]}),
+        );
+        assert_eq!(linked(built_in_plan(&cluster)), expected, "{name}");
+        assert_eq!(linked(plan(&cluster)), [false, false], "Envoy does not use the flag");
+    }
+}
+
+#[test]
 fn transparent_mode_leaves_the_listed_upstreams_and_closes_nothing() {
     let upstreams =
         json!([{"DestinationName": "db", "LocalBindPort": 1}, {"DestinationName": "queue"}]);
