@@ -18,6 +18,7 @@ mod proxy_ref;
 
 mod endpoints;
 mod keepalive;
+mod linked_services;
 
 mod builder;
 mod chain;

@@ -16,7 +16,7 @@ use model::{
 };
 use state::{Reader, query::is_allowed};
 
-use super::{keepalive, opaque};
+use super::{keepalive, linked_services::LinkedServices, opaque};
 use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
@@ -45,6 +45,7 @@ pub(super) struct Builder<'r> {
     /// For every HTTP filter chain of an ingress or API gateway.
     trusted_hops: Option<u32>,
     pub(super) locality: Option<model::catalog::Locality>,
+    pub(super) linked_services: LinkedServices,
 }
 
 impl<'r> Builder<'r> {
@@ -86,6 +87,7 @@ impl<'r> Builder<'r> {
             max_request_headers_kb: None,
             trusted_hops: None,
             locality: None,
+            linked_services: LinkedServices::default(),
         })
     }
 

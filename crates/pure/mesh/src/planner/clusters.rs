@@ -96,8 +96,9 @@ impl Builder<'_> {
             sni: sni.unwrap_or(&cluster_name).to_ascii_lowercase().into(),
             spiffe_ids: vec![service_uri(&id).into()],
         });
-        let has_terminating_gateway =
-            self.is_built_in && tls.is_some() && self.reader.has_terminating_gateway(tenancy, name);
+        let has_terminating_gateway = self.is_built_in
+            && tls.is_some()
+            && self.linked_services.contains(self.reader, tenancy, name);
         let cluster =
             Cluster { tls, has_terminating_gateway, ..self.query_cluster(&description, query) };
         NamedCluster { name: cluster_name, cluster }
