@@ -48,7 +48,7 @@ pub struct Cluster {
     /// A site may ask for it, because its HTTP proxy may end a connection cleanly at any point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requires_close_notify: bool,
-    /// Makes Envoy ping its HTTP/2 connections. Set only if they end at an HTTP proxy.
+    /// Makes Envoy ping its HTTP/2 connections. Requires `envoy_http2_keepalive`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_http2_keepalive: bool,
 }

@@ -108,8 +108,10 @@ impl<'r> Builder<'r> {
         if self.requires_close_notify && !self.is_built_in {
             self.warn("require_close_notify has no effect: use the built-in proxy".to_owned());
         }
+        // Off by default, because pings that reach a gRPC server end its streams. The catalog shows
+        // neither whether a sidecar forwards only TCP, nor whether a peer's endpoint is a gateway.
         self.allows_keepalive =
-            !self.is_built_in && self.read_flag(&merged.config, "envoy_http2_keepalive", true);
+            !self.is_built_in && self.read_flag(&merged.config, "envoy_http2_keepalive", false);
         if merged.config.contains_key("xds_fetch_timeout_ms") {
             self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
         }

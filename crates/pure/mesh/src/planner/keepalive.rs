@@ -1,16 +1,17 @@
-//! Decides which clusters Envoy may ping.
+//! Decides which clusters Envoy pings if `envoy_http2_keepalive` is set.
 //!
 //! A gRPC server closes a connection that gets frequent pings, so they must end at a proxy that
 //! terminates HTTP/2. A cluster's own protocol does not show that: the caller can override it, and
 //! a failover target inherits it.
 
-use model::{CheckServiceNode, ServiceKind, Tenancy, config_entry::Entries, mesh::discovery_chain};
-use state::{Reader, query::dialable_registrations};
+use model::{Tenancy, config_entry::Entries, mesh::discovery_chain};
+use state::Reader;
 
-use super::{endpoints::imported_meta, opaque};
+use super::endpoints::imported_meta;
 use crate::plan::{Cluster, Discovery, EndpointsQuery, Protocol};
 
-/// Returns `true` if `cluster` speaks HTTP/2, and each of its endpoints is declared an HTTP proxy.
+/// Returns `true` if `cluster` speaks HTTP/2, and its service declares an HTTP protocol. Reads no
+/// local instance, because each registration would then recompute the plans of all callers.
 pub(super) fn may_ping(reader: &Reader<'_>, cluster: &Cluster) -> bool {
     let Discovery::Query(
         EndpointsQuery::Connect { scope, namespace, name, .. }
@@ -30,14 +31,5 @@ pub(super) fn may_ping(reader: &Reader<'_>, cluster: &Cluster) -> bool {
     let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
     let own = reader.service_defaults(&tenancy, name);
     let declared = discovery_chain::protocol(own, reader.proxy_defaults(&scope.partition));
-    // Read the instances last, because each of their registrations then recomputes the plan.
     Protocol::from(&declared).is_http()
-        && dialable_registrations(reader, scope, namespace, name).iter().all(terminates_http)
-}
-
-/// Returns `false` for a Connect-native instance, and for a sidecar that sets its protocol to TCP.
-fn terminates_http(instance: &CheckServiceNode) -> bool {
-    let protocol = opaque::text(&instance.service.proxy.config, "protocol");
-    instance.service.kind != ServiceKind::Typical
-        && protocol.is_none_or(|name| Protocol::from_name(&name).is_http())
 }

@@ -318,33 +318,45 @@ fn pinged(cluster: &Cluster) -> Vec<String> {
     clusters.filter(|it| it.has_http2_keepalive).map(|it| it.description.to_string()).collect()
 }
 
+fn with_keepalive(mut upstream: Value) -> Cluster {
+    upstream["LocalBindPort"] = json!(9191);
+    with_proxy(json!({"Config": {"envoy_http2_keepalive": true}, "Upstreams": [upstream]}))
+}
+
 #[test]
-fn envoy_pings_a_local_service_only_if_all_instances_are_http_proxies() {
+fn envoy_pings_only_if_configured() {
+    for upstream in [
+        json!({"DestinationName": "db"}),
+        json!({"DestinationName": "db", "DestinationPeer": "east"}),
+    ] {
+        let clusters = [with_upstream(upstream.clone()), with_keepalive(upstream)];
+        let counts = clusters.map(|mut cluster| {
+            set_global_protocol(&mut cluster, "grpc");
+            let epoch = cluster.add_peer("east", "east.consul");
+            import(&mut cluster, epoch, &[imported_db("grpc", "passing")]);
+            pinged(&cluster).len()
+        });
+        assert_eq!(counts, [0, 1]);
+    }
+}
+
+#[test]
+fn pings_of_a_local_service_depend_on_its_protocol_and_not_on_its_instances() {
     let mut cluster =
-        with_upstream(json!({"DestinationName": "db", "Config": {"protocol": "grpc"}}));
+        with_keepalive(json!({"DestinationName": "db", "Config": {"protocol": "grpc"}}));
     assert!(pinged(&cluster).is_empty(), "only the caller declares gRPC");
     set_global_protocol(&mut cluster, "grpc");
-    let mut tcp = sidecar("db", 2);
-    tcp["Proxy"]["Config"] = json!({"protocol": "tcp"});
-    let native = json!({"ID": "db", "Service": "db", "Port": 4, "Connect": {"Native": true}});
-    for instance in [tcp, native] {
-        register_db(&mut cluster, 2, "passing");
-        assert_eq!(pinged(&cluster), ["db"]);
-        cluster.register("node-2", &instance, "passing");
-        assert!(pinged(&cluster).is_empty(), "{instance}");
-    }
+    assert_eq!(pinged(&cluster), ["db"]);
 
-    let mut disabled = with_proxy(json!({
-        "Config": {"envoy_http2_keepalive": false},
-        "Upstreams": [{"DestinationName": "db", "LocalBindPort": 9191}],
-    }));
-    set_global_protocol(&mut disabled, "grpc");
-    assert!(pinged(&disabled).is_empty());
+    let reader = cluster.reader();
+    mesh::planner::plan(&reader, &plan_query(WEB)).unwrap();
+    let dependencies = reader.finish().1;
+    assert!(dependencies.iter().all(|it| it.table != state::TableId::MeshRegistrations));
 }
 
 #[test]
 fn envoy_pings_a_failover_target_only_if_its_peer_declares_http() {
-    let mut cluster = with_upstream(json!({"DestinationName": "db"}));
+    let mut cluster = with_keepalive(json!({"DestinationName": "db"}));
     set_global_protocol(&mut cluster, "grpc");
     let epoch = cluster.add_peer("east", "east.consul");
     cluster.write_config_entry(&json!({
