@@ -42,6 +42,7 @@ pub(crate) async fn announce_exit(
     connect: ClientFactory<'_>,
     id: &str,
     position: &Receiver<Position>,
+    other_processes: usize,
     counters: &Counters,
 ) {
     let Position { stream, in_stream: updates, total, removals_index } = *position.borrow();
@@ -51,7 +52,14 @@ pub(crate) async fn announce_exit(
     let announcing = async {
         counters.wait_until_applied(total).await;
         let error = counters.bind_error();
-        let ack = Acknowledgement { stream, updates, error, removals_index, stopping: true };
+        let ack = Acknowledgement {
+            stream,
+            updates,
+            error,
+            removals_index,
+            stopping: true,
+            other_processes,
+        };
         let (Ok(body), Ok(client)) = (serde_json::to_value(&ack), connect()) else { return };
         let path = format!("{PATH}/{id}");
         let sending = client.send(&ApiRequest::new(Method::PUT, &path).json(&body));
@@ -67,6 +75,7 @@ pub(crate) async fn acknowledge_updates(
     connect: ClientFactory<'_>,
     id: &str,
     mut position: Receiver<Position>,
+    mut other_processes: Receiver<usize>,
     counters: &Counters,
 ) {
     let path = format!("{PATH}/{id}");
@@ -76,7 +85,13 @@ pub(crate) async fn acknowledge_updates(
     let mut cached_client = None;
     let mut spare = SpareDescriptor::default();
     loop {
-        if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, position.changed()).await {
+        let changed = async {
+            tokio::select! {
+                result = position.changed() => result,
+                result = other_processes.changed() => result,
+            }
+        };
+        if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, changed).await {
             return;
         }
         let Position { stream, in_stream, total, removals_index } = *position.borrow_and_update();
@@ -91,6 +106,7 @@ pub(crate) async fn acknowledge_updates(
             error: counters.bind_error(),
             removals_index,
             stopping: false,
+            other_processes: *other_processes.borrow_and_update(),
         };
         if delivered.as_ref() == Some(&ack) && Instant::now() < repeat_at {
             continue;

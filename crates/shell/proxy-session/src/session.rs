@@ -16,6 +16,7 @@ use crate::acknowledge::{Position, acknowledge_updates, announce_exit};
 use crate::agent_client::{AgentClient, ClientFactory};
 use crate::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
 use crate::errors::SessionError;
+use crate::reload::Worker;
 use crate::report::report_calls;
 use crate::tunnels::report_tunnels;
 use crate::watch::{ConfigWatch, Event};
@@ -47,7 +48,7 @@ pub struct Session<'s> {
     updates: mpsc::Sender<Update>,
     requests: Mutex<mpsc::Receiver<AuthorizeRequest>>,
     token_status: &'s TokenStatus,
-    handover: Arc<Handover>,
+    worker: &'s Worker,
 }
 
 /// Threads that run the connections. Dropping them does not wait for a host name lookup.
@@ -62,14 +63,14 @@ impl Drop for Workers {
 }
 
 impl<'s> Session<'s> {
-    pub fn new(token_status: &'s TokenStatus, handover: Arc<Handover>) -> Self {
+    pub fn new(token_status: &'s TokenStatus, worker: &'s Worker) -> Self {
         let (updates, receiver) = mpsc::channel(1);
         let (agent, requests) = AgentAuthority::new();
         let proxy = Proxy::new(receiver, agent)
             .with_suspension(token_status.subscribe())
-            .with_handover(Arc::clone(&handover));
+            .with_handover(Arc::clone(&worker.handover));
         proxy.counters().set_config_error(Some("waiting for the first configuration".to_owned()));
-        Self { proxy, updates, requests, token_status, handover }
+        Self { proxy, updates, requests, token_status, worker }
     }
 
     pub fn counters(&self) -> Arc<Counters> {
@@ -85,7 +86,8 @@ impl<'s> Session<'s> {
         threads: NonZeroUsize,
         mut interrupted: impl AsyncFnMut(),
     ) -> Result<(), SessionError> {
-        let Self { proxy, updates, requests, token_status, handover } = self;
+        let Self { proxy, updates, requests, token_status, worker } = self;
+        let handover = &*worker.handover;
         let client = || AgentClient::new(connect);
         let (path, body) = match source {
             ProxySource::Registered(id) => (format!("{CONFIG_PATH}/{id}"), None),
@@ -101,7 +103,11 @@ impl<'s> Session<'s> {
             if let ProxySource::Registered(id) = source {
                 let reporting =
                     report_calls(connect, id, forwarded.clone(), || counters.take_calls());
-                tokio::join!(acknowledge_updates(connect, id, forwarded, &counters), reporting);
+                let others = worker.other_processes.subscribe();
+                tokio::join!(
+                    acknowledge_updates(connect, id, forwarded, others, &counters),
+                    reporting
+                );
             }
         };
         let withdraw = CancellationToken::new();
@@ -134,7 +140,7 @@ impl<'s> Session<'s> {
         // Updates and authorization continue while connections drain.
         let mut following = Box::pin(async {
             tokio::join!(
-                follow(watch, &updates, token_status, &position, &handover),
+                follow(watch, &updates, token_status, &position, handover),
                 acknowledging,
                 tunnelling,
                 a,
@@ -147,7 +153,7 @@ impl<'s> Session<'s> {
             result = &mut running => return result,
             () = &mut following => return Ok(()),
             () = interrupted() => {}
-            () = wait_until_retired_and_cut_off(&handover, &counters) => {}
+            () = wait_until_retired_and_cut_off(handover, &counters) => {}
         }
         withdraw.cancel();
         let leaving = Box::pin(async {
@@ -155,7 +161,8 @@ impl<'s> Session<'s> {
                 return;
             }
             if let ProxySource::Registered(id) = source {
-                announce_exit(connect, id, &position.subscribe(), &counters).await;
+                let others = *worker.other_processes.borrow();
+                announce_exit(connect, id, &position.subscribe(), others, &counters).await;
             }
             withdrawn.cancelled().await;
         });

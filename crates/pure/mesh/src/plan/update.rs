@@ -67,6 +67,8 @@ pub struct Acknowledgement {
     /// `true` if the proxy was told to exit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
+    /// Number of the proxy's other processes, which exist during and after a reload.
+    pub other_processes: usize,
 }
 
 /// A built-in mesh gateway's report to `/v1/agent/connect/proxy-tunnels`.

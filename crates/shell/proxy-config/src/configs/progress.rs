@@ -47,6 +47,8 @@ pub(super) struct Progress {
     drain_end: Option<(Instant, Timestamp)>,
     /// See [`ProxyStatus::removals_index`].
     pub(super) removals_index: Option<u64>,
+    /// See [`Acknowledgement::other_processes`].
+    pub(super) other_processes: usize,
     /// A mesh gateway's last report of its tunnels, with the time at which it expires.
     pub(super) tunnels: Option<(Instant, Vec<TunnelStatus>)>,
     sent: u64,
@@ -74,6 +76,7 @@ impl Progress {
             drain_end: None,
             // Every Envoy can enforce removals. A built-in proxy says so when it acknowledges.
             removals_index: (!is_built_in).then_some(0),
+            other_processes: 0,
             tunnels: None,
             sent: 0,
             applied: 0,
@@ -152,6 +155,7 @@ impl Progress {
         self.acknowledged_at = Some(now);
         self.is_frozen = false;
         self.removals_index = ack.removals_index;
+        self.other_processes = ack.other_processes;
         true
     }
 

@@ -105,8 +105,7 @@ struct Record {
     /// Time of the latest report of calls, since the board's start.
     reported_at: Duration,
     status: ProxyStatus,
-    /// The stream that may write the record while it is connected. During a hot restart of Envoy,
-    /// that is the newer one.
+    /// The stream that may write the record while connected. In a hot restart, the newer Envoy's.
     stream: u64,
     /// Fingerprint of the token with which `stream` was authorized.
     token: Str,
@@ -174,8 +173,7 @@ impl Record {
             None if status.connected_at.is_none() => status.state = ConfigState::NeverConnected,
             None => status.state = ConfigState::Disconnected,
         }
-        let retired = self.retired.values().map(|progress| progress.removals_index.unwrap_or(0));
-        status.removals_index = status.removals_index.map(|own| retired.fold(own, u64::min));
+        status.removals_index = status.removals_index.map(|own| self.enforced_by_all(own));
         let denial = self.denial.filter(|(_, until)| Instant::now() < *until);
         status.denied_stream = denial.map(|(reason, _)| reason);
         status.awaited_leaf = self.awaited_leaves.values().next_back().cloned();

@@ -43,6 +43,8 @@ pub(super) enum Message {
     Retire,
     /// Has no response.
     Stop,
+    /// The number of the proxy's processes besides the receiver. Has no response.
+    OtherProcesses(usize),
 }
 
 /// The state that a new process gets from the one that it replaces.
@@ -158,7 +160,7 @@ mod tests {
         let text = concat!(
             r#"["Share",{"Begin":{"proxy_id":"p"}},{"Socket":{"name":"127.0.0.1:80"}},"#,
             r#"{"Tunnels":{"peering_id":"i","gateways":2}},"End","CheckPorts","CheckTunnels","#,
-            r#"{"Obstacle":null},"Activate","Yield","Retire","Stop"]"#,
+            r#"{"Obstacle":null},"Activate","Yield","Retire","Stop",{"OtherProcesses":1}]"#,
         );
         let messages: Vec<Message> = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&messages).unwrap(), text);

@@ -59,6 +59,11 @@ impl Process {
         .await
     }
 
+    pub(super) async fn set_other_processes(&mut self, count: usize) -> Result<(), String> {
+        self.request(RESPONSE_TIMEOUT, async |it| it.send(&Message::OtherProcesses(count)).await)
+            .await
+    }
+
     /// Changes the worker's stage.
     pub(super) async fn enter(&mut self, stage: Message) -> Result<(), String> {
         self.request(RESPONSE_TIMEOUT, async |channel| {

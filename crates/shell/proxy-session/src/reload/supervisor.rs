@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use proxy::MAX_RETIREMENT;
@@ -75,19 +76,25 @@ impl Supervisor {
         let control = Control::listen()
             .inspect_err(|error| tracing::warn!("the proxy cannot be reloaded: {error}"));
         loop {
-            let requested = async {
+            // An exit must not cancel this future, which may have accepted a connection.
+            let mut requested = pin!(async {
                 match &control {
                     Ok(control) => control.next().await,
                     Err(_) => pending().await,
                 }
-            };
-            let request = tokio::select! {
-                biased;
-                status = self.current.exited() => {
-                    let failure = status.filter(|status| !status.success());
-                    return failure.map_or(Ok(()), |status| Err(SessionError::Process(status)));
+            });
+            let request = loop {
+                // After a failure, the worker keeps a higher count, which only delays a removal.
+                let _ = self.current.set_other_processes(self.retired.len()).await;
+                tokio::select! {
+                    biased;
+                    status = self.current.exited() => {
+                        let failure = status.filter(|status| !status.success());
+                        return failure.map_or(Ok(()), |status| Err(SessionError::Process(status)));
+                    }
+                    Some(_) = self.retired.join_next() => {}
+                    request = &mut requested => break request,
                 }
-                request = requested => request,
             };
             let result = self.reload().await;
             match &result {
@@ -99,7 +106,6 @@ impl Supervisor {
     }
 
     async fn reload(&mut self) -> Result<u32, String> {
-        while self.retired.try_join_next().is_some() {}
         if self.retired.len() >= MAX_RETIRED {
             return Err(format!(
                 "{MAX_RETIRED} earlier processes still have connections; wait for up to an hour, \
@@ -107,12 +113,14 @@ impl Supervisor {
             ));
         }
         let inheritance = self.current.share().await.map_err(old_process_failed)?;
+        let others = self.retired.len() + 1;
+        self.current.set_other_processes(others).await.map_err(old_process_failed)?;
         let new = Process::spawn(&mut self.command).map_err(|error| {
             let program = self.command.as_std().get_program().display();
             new_process_failed(format!("cannot run {program}: {error}"))
         })?;
         let new = self.candidate.insert(new);
-        let result = hand_over(&mut self.current, new, inheritance).await;
+        let result = hand_over(&mut self.current, new, inheritance, others).await;
         if result.is_ok() {
             std::mem::swap(&mut self.current, new);
         } else {
@@ -132,8 +140,10 @@ async fn hand_over(
     old: &mut Process,
     new: &mut Process,
     inheritance: Inheritance,
+    others: usize,
 ) -> Result<(), String> {
     new.inherit(inheritance).await.map_err(new_process_failed)?;
+    new.set_other_processes(others).await.map_err(new_process_failed)?;
     new.wait_for_ports().await.map_err(new_process_failed)?;
     old.enter(Message::Yield).await.map_err(old_process_failed)?;
     new.wait_for_tunnels().await.map_err(new_process_failed)?;
@@ -155,4 +165,30 @@ fn new_process_failed(cause: String) -> String {
 async fn outlast(mut process: Process, stopping: CancellationToken) {
     let _ = timeout(MAX_RETIREMENT, stopping.run_until_cancelled(process.exited())).await;
     let _ = timeout(STOP_TIMEOUT, process.stop()).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use proxy::Counters;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn active_worker_counts_a_retired_process_until_it_exits() {
+        let (mut supervisor, worker) = Supervisor::new(Command::new("false")).unwrap();
+        let (channel, retired) = Channel::pair().unwrap();
+        supervisor.retired.spawn(outlast(Process::own(channel), CancellationToken::new()));
+        let mut others = worker.other_processes.subscribe();
+        let counting = async {
+            drop(others.wait_for(|count| *count == 1).await.unwrap());
+            drop(retired);
+            drop(others.wait_for(|count| *count == 0).await.unwrap());
+        };
+        let counters = Counters::default();
+        tokio::select! {
+            result = supervisor.serve() => panic!("the supervisor has ended: {result:?}"),
+            () = worker.serve(&counters, || false) => panic!("the worker has ended"),
+            result = timeout(Duration::from_secs(30), counting) => result.unwrap(),
+        }
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use model::{Str, tunnel::TunnelStatus};
 use proxy::{Counters, Handover, Stage};
+use tokio::sync::watch::Sender;
 
 use super::channel::{Channel, Inheritance, Message};
 
@@ -23,12 +24,14 @@ pub struct Worker {
     pub proxy_id: String,
     /// See [`Inheritance::tunnels`].
     expected_tunnels: BTreeMap<Str, u32>,
+    /// Number of the proxy's other processes. The agent waits for as many to enforce a removal.
+    pub(crate) other_processes: Sender<usize>,
 }
 
 impl Worker {
     pub(super) fn first(channel: Channel) -> Self {
         let (handover, proxy_id, expected_tunnels) = Default::default();
-        Self { channel, handover, proxy_id, expected_tunnels }
+        Self { channel, handover, proxy_id, expected_tunnels, other_processes: Sender::new(0) }
     }
 
     /// Receives the sockets from the supervisor, whose channel is the standard input.
@@ -36,7 +39,15 @@ impl Worker {
         let channel = Channel::new(io::stdin().as_fd().try_clone_to_owned()?)?;
         let Inheritance { proxy_id, sockets, tunnels } = channel.receive_inheritance().await?;
         let handover = Arc::new(Handover::starting(sockets));
-        Ok(Self { channel, handover, proxy_id, expected_tunnels: tunnels })
+        // No removal may count as enforced before the supervisor has sent the number.
+        let other_processes = Sender::new(usize::MAX);
+        Ok(Self {
+            handover,
+            proxy_id,
+            expected_tunnels: tunnels,
+            other_processes,
+            ..Self::first(channel)
+        })
     }
 
     /// Returns once the supervisor has died, or asks this process to stop. `is_binding` returns
@@ -60,11 +71,15 @@ impl Worker {
         counters: &Counters,
         is_binding: bool,
     ) -> io::Result<()> {
-        let Self { channel, handover, proxy_id, expected_tunnels } = self;
+        let Self { channel, handover, proxy_id, expected_tunnels, .. } = self;
         let stage = match request {
             Message::Activate => Stage::Active,
             Message::Yield => Stage::Yielding,
             Message::Retire => Stage::Retired,
+            Message::OtherProcesses(count) => {
+                self.other_processes.send_replace(count);
+                return Ok(());
+            }
             Message::Share => {
                 let connected = counters.tunnels().into_iter().filter(|it| it.tunnels > 0);
                 let tunnels = connected.map(|it| (it.peering_id, it.gateways_met)).collect();

@@ -17,6 +17,19 @@ impl Reporter {
 }
 
 impl Record {
+    /// Lowers `own`, the newest stream's index of removals, to the one that every process enforces.
+    pub(super) fn enforced_by_all(&self, own: u64) -> u64 {
+        let mut streams = self.streams.values();
+        let expected = streams.next_back().map_or(0, |newest| newest.other_processes);
+        // A process without a stream keeps its connections, and may have missed any removal.
+        if streams.len() + self.retired.len() < expected {
+            return 0;
+        }
+        // A replaced process is among `streams` until it reconnects as a retired one.
+        let others = streams.filter(|_| expected > 0).chain(self.retired.values());
+        others.map(|progress| progress.removals_index.unwrap_or(0)).fold(own, u64::min)
+    }
+
     /// Notes the removals that a retired process enforces. Returns `false` for any other stream.
     pub(super) fn acknowledge_retired(&mut self, ack: &Acknowledgement) -> bool {
         let progress = self.retired.values_mut().find(|it| it.ack_key == Some(ack.stream));

@@ -436,3 +436,37 @@ async fn earlier_process_decides_the_check_after_a_failed_reload() {
     drop(new);
     assert!(!board.get(&id()).problem_is_critical && board.has_connected_proxy());
 }
+
+#[tokio::test(start_paused = true)]
+async fn removal_is_pending_until_every_process_has_enforced_it_or_exited() {
+    use model::mesh::proxy_status::Enforcement::{Enforced, Pending};
+
+    let board = empty_board();
+    let enforce = |stream, index, other_processes| {
+        let ack = Acknowledgement {
+            stream,
+            updates: 1,
+            removals_index: Some(index),
+            other_processes,
+            ..Acknowledgement::default()
+        };
+        assert!(board.acknowledge(&id(), ack));
+        board.get(&id()).enforcement(index)
+    };
+    let old = configured(&board, 1);
+    assert_eq!(enforce(1, 4, 0), Enforced);
+    let _new = configured(&board, 2);
+    assert_eq!([enforce(2, 4, 1), enforce(2, 5, 1)], [Enforced, Pending]);
+    drop(old);
+    assert_eq!(enforce(2, 5, 1), Pending, "the old process has not reconnected");
+
+    let mut retired = reconnect(&board, 3, "own");
+    retired.ack_key = Some(3);
+    retired.is_retired = true;
+    retired.observe(&Update { plan: Some(Arc::new(plan(&[]))), ..Update::default() });
+    assert_eq!(enforce(3, 5, 1), Enforced);
+    assert_eq!(enforce(2, 5, 2), Pending, "the agent has never seen the third process");
+    drop(retired);
+    assert_eq!(enforce(2, 6, 1), Pending, "the old process has lost its stream");
+    assert_eq!(enforce(2, 6, 0), Enforced, "the old process has exited");
+}

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::future::pending;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 
 use mesh::HostPort;
 use proxy_session::{
@@ -32,7 +31,7 @@ impl Serving {
         let Self { source, registration, threads, prometheus, pprof } = self;
         let handover = &worker.handover;
         let token_status = TokenStatus::default();
-        let session = Session::new(&token_status, Arc::clone(handover));
+        let session = Session::new(&token_status, &worker);
         let counters = session.counters();
         let is_binding = Cell::new(true);
         let metrics = metrics::serve(
