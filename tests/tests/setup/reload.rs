@@ -170,24 +170,26 @@ fn sidecar_restarts_without_a_server_only_with_its_own_token() {
     });
 }
 
+/// Starts `web` from the installed binary, installs this build, and requests a reload.
+fn assert_reload_is_refused(host: &Host, remedy: &str) {
+    host.ok("consul intention create web api");
+    let web = host.start(WEB);
+    wait_for_call(host, 9100);
+    host.ok(INSTALL);
+    let failures = failures_during(host, || assert_contains(&host.fails(&reload(&web)), &[remedy]));
+    assert_eq!(failures, []);
+    assert_eq!(host.get(9100, "/").unwrap().status, 200);
+    assert_eq!(web.interrupt().code, Some(0));
+}
+
 #[test]
 #[ignore = "release: upgrade"]
-fn reload_works_beside_an_agent_of_the_last_release() {
+fn reload_is_refused_beside_an_agent_of_the_last_release() {
     let release = binary::last_release();
     hosts::test(|network| {
         let host = &network.host("host");
         host.start(&format!("{} cluster init", release.display())).wait_ready();
-        host.ok("consul intention create web api");
-        let api = register(host, "");
-        let web = host.start(WEB);
-        wait_for_call(host, 9100);
-        let failures = failures_during(host, || {
-            for job in [&web, &api] {
-                let report = host.ok(&reload(job));
-                host.ok(&reload(job));
-                wait_for_exit(host, new_process(&report));
-            }
-        });
-        assert_eq!(failures, []);
+        let _api = register(host, "");
+        assert_reload_is_refused(host, "upgrade the agent first");
     });
 }

@@ -93,7 +93,8 @@ impl<'s> Session<'s> {
             ProxySource::Registered(id) => (format!("{CONFIG_PATH}/{id}"), None),
             ProxySource::Flags(sidecar) => (CONFIG_PATH.into(), serde_json::to_value(sidecar).ok()),
         };
-        let watch = ConfigWatch::new(client()?, path, body, proxy.counters());
+        let has_outdated_agent = Arc::clone(&worker.has_outdated_agent);
+        let watch = ConfigWatch::new(client()?, path, body, proxy.counters(), has_outdated_agent);
         let [a, b, c, d] = [client()?, client()?, client()?, client()?]
             .map(|client| serve_requests(client, &requests, token_status));
         let position = Sender::new(Position::default());

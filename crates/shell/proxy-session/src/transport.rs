@@ -49,8 +49,10 @@ pub trait Transport {
     fn close_idle_connection(&self);
 }
 
-/// The body of a streaming response. Dropping it closes the connection.
+/// A streaming response. Dropping it closes the connection.
 pub trait Lines {
+    fn has_header(&self, name: &str) -> bool;
+
     /// Returns the next line with its newline, or `None` if the stream ends before the line does.
     fn next_line(&mut self, max_bytes: usize) -> Pending<'_, Option<Vec<u8>>>;
 }

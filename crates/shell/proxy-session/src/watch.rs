@@ -2,6 +2,7 @@
 //! unreachable.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
@@ -49,6 +50,8 @@ pub(crate) struct ConfigWatch<'c> {
     is_configured: bool,
     /// `true` once another process has taken over, which alone decides the proxy's health.
     pub(crate) is_retired: bool,
+    /// `true` while the stream comes from an agent that ignores `is_retired`.
+    has_outdated_agent: Arc<AtomicBool>,
     /// Delay before the next attempt.
     backoff: Duration,
     last_error: LastError,
@@ -61,6 +64,7 @@ impl<'c> ConfigWatch<'c> {
         path: String,
         body: Option<Value>,
         counters: Arc<Counters>,
+        has_outdated_agent: Arc<AtomicBool>,
     ) -> Self {
         let (position, backoff, last_error) = Default::default();
         Self {
@@ -73,6 +77,7 @@ impl<'c> ConfigWatch<'c> {
             has_update: false,
             is_configured: false,
             is_retired: false,
+            has_outdated_agent,
             backoff,
             last_error,
             counters,
@@ -151,6 +156,7 @@ impl<'c> ConfigWatch<'c> {
             _ => ERROR_BACKOFF,
         };
         (self.stream, self.has_update) = (None, false);
+        self.has_outdated_agent.store(false, Ordering::Relaxed);
         self.backoff = policy.after(self.backoff);
     }
 
@@ -188,7 +194,10 @@ impl<'c> ConfigWatch<'c> {
         let request = if self.is_retired { request.query("retired", "1") } else { request };
         let opening = self.client.with_current_token(|client| client.open_stream(&request));
         let stream = timeout(SILENCE_TIMEOUT, opening).await;
-        self.stream = Some(stream.map_err(|_| self.interrupted("timed out"))??);
+        let stream = stream.map_err(|_| self.interrupted("timed out"))??;
+        self.has_outdated_agent
+            .store(!stream.has_header(Message::RELOAD_HEADER), Ordering::Relaxed);
+        self.stream = Some(stream);
         Ok(())
     }
 
@@ -231,6 +240,10 @@ mod tests {
     }
 
     impl Lines for FakeStream {
+        fn has_header(&self, _: &str) -> bool {
+            false
+        }
+
         fn next_line(&mut self, _: usize) -> Pending<'_, Option<Vec<u8>>> {
             Box::pin(ready(Ok(self.0.next())))
         }
@@ -259,10 +272,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lost_delta_opens_a_new_stream_and_is_never_acknowledged() {
         let client = AgentClient::new(&connect).unwrap();
-        let mut watch = ConfigWatch::new(client, String::new(), None, Arc::default());
+        let mut watch =
+            ConfigWatch::new(client, String::new(), None, Arc::default(), Arc::default());
         for (count, position) in [(5, 1), (6, 2), (8, 1), (9, 2)] {
             let Event::Update(received) = watch.next().await else { panic!("no update") };
             assert_eq!((received, watch.position().1), (update(count), position));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn agent_without_the_reload_header_is_outdated_until_it_disconnects() {
+        let client = AgentClient::new(&connect).unwrap();
+        let mut watch =
+            ConfigWatch::new(client, String::new(), None, Arc::default(), Arc::default());
+        watch.next().await;
+        assert!(watch.has_outdated_agent.load(Ordering::Relaxed));
+        let error = watch.interrupted("the agent closed the stream");
+        watch.record(&error);
+        assert!(!watch.has_outdated_agent.load(Ordering::Relaxed));
     }
 }

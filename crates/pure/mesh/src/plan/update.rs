@@ -181,6 +181,8 @@ fn expose<S: Serializer>(key: &Secret<String>, serializer: S) -> Result<S::Ok, S
 }
 
 impl Message {
+    /// Response header of a stream whose agent tells a retired process from the active one.
+    pub const RELOAD_HEADER: &str = "x-consul-proxy-reload";
     pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
     /// Maximum length of a line that a receiver must accept, in bytes.
     pub const MAX_BYTES: usize = 64 << 20;

@@ -73,6 +73,7 @@ impl Response {
 
 /// A streaming response body, read line by line.
 pub(crate) struct LineStream {
+    pub(crate) headers: HeaderMap,
     body: Incoming,
     buffer: Vec<u8>,
     /// Request sender, retained to keep the connection open while the body is read.
@@ -84,7 +85,8 @@ impl LineStream {
         response: http::Response<Incoming>,
         sender: SendRequest<RequestBody>,
     ) -> Self {
-        Self { body: response.into_body(), buffer: Vec::new(), _sender: sender }
+        let (head, body) = response.into_parts();
+        Self { headers: head.headers, body, buffer: Vec::new(), _sender: sender }
     }
 
     /// Returns the next line with its newline, or `None` if the stream ends before the line does.

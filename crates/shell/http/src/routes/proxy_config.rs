@@ -244,6 +244,7 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     let reply = Reply::stream(StreamBody::new(lines).boxed_unsync());
     Ok(reply
         .with_header("content-type", "application/x-ndjson")
+        .with_header(Message::RELOAD_HEADER, "1")
         .with_header("cache-control", "no-store"))
 }
 

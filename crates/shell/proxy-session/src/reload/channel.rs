@@ -33,7 +33,8 @@ pub(super) enum Message {
         gateways: u32,
     },
     End,
-    /// These two request an `Obstacle`.
+    /// These three request an `Obstacle`.
+    CheckAgent,
     CheckPorts,
     CheckTunnels,
     Obstacle(Option<String>),
@@ -160,7 +161,8 @@ mod tests {
         let text = concat!(
             r#"["Share",{"Begin":{"proxy_id":"p"}},{"Socket":{"name":"127.0.0.1:80"}},"#,
             r#"{"Tunnels":{"peering_id":"i","gateways":2}},"End","CheckPorts","CheckTunnels","#,
-            r#"{"Obstacle":null},"Activate","Yield","Retire","Stop",{"OtherProcesses":1}]"#,
+            r#"{"Obstacle":null},"Activate","Yield","Retire","Stop",{"OtherProcesses":1},"#,
+            r#""CheckAgent"]"#,
         );
         let messages: Vec<Message> = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&messages).unwrap(), text);

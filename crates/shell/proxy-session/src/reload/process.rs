@@ -74,6 +74,11 @@ impl Process {
         .await
     }
 
+    /// Returns the reason that the worker's agent permits no reload, with the remedy.
+    pub(super) async fn check_agent(&mut self) -> Result<Option<String>, String> {
+        self.check(Message::CheckAgent, RESPONSE_TIMEOUT).await
+    }
+
     pub(super) async fn wait_for_ports(&mut self) -> Result<(), String> {
         let deadline = Instant::now() + READY_TIMEOUT;
         while let Some(obstacle) = self.check(Message::CheckPorts, READY_TIMEOUT).await? {
@@ -98,9 +103,11 @@ impl Process {
     async fn check(&mut self, check: Message, limit: Duration) -> Result<Option<String>, String> {
         self.request(limit, async |channel| {
             channel.send(&check).await?;
-            match channel.receive().await?.0 {
-                Message::Obstacle(obstacle) => Ok(obstacle),
-                _ => Err(io::ErrorKind::InvalidData.into()),
+            // Skip late responses to the requests of a reload that has failed.
+            loop {
+                if let Message::Obstacle(obstacle) = channel.receive().await?.0 {
+                    return Ok(obstacle);
+                }
             }
         })
         .await

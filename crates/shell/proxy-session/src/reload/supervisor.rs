@@ -112,6 +112,9 @@ impl Supervisor {
                  or restart the proxy"
             ));
         }
+        if let Some(obstacle) = self.current.check_agent().await.map_err(old_process_failed)? {
+            return Err(obstacle);
+        }
         let inheritance = self.current.share().await.map_err(old_process_failed)?;
         let others = self.retired.len() + 1;
         self.current.set_other_processes(others).await.map_err(old_process_failed)?;
@@ -145,6 +148,10 @@ async fn hand_over(
     new.inherit(inheritance).await.map_err(new_process_failed)?;
     new.set_other_processes(others).await.map_err(new_process_failed)?;
     new.wait_for_ports().await.map_err(new_process_failed)?;
+    // The old process may have had no connection to the agent.
+    if let Some(obstacle) = new.check_agent().await.map_err(new_process_failed)? {
+        return Err(obstacle);
+    }
     old.enter(Message::Yield).await.map_err(old_process_failed)?;
     new.wait_for_tunnels().await.map_err(new_process_failed)?;
     new.enter(Message::Activate).await.map_err(new_process_failed)
@@ -169,6 +176,8 @@ async fn outlast(mut process: Process, stopping: CancellationToken) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering;
+
     use proxy::Counters;
 
     use super::*;
@@ -190,5 +199,17 @@ mod tests {
             () = worker.serve(&counters, || false) => panic!("the worker has ended"),
             result = timeout(Duration::from_secs(30), counting) => result.unwrap(),
         }
+    }
+
+    #[tokio::test]
+    async fn reload_is_refused_beside_an_outdated_agent() {
+        let (mut supervisor, worker) = Supervisor::new(Command::new("false")).unwrap();
+        worker.has_outdated_agent.store(true, Ordering::Relaxed);
+        let counters = Counters::default();
+        let error = tokio::select! {
+            result = supervisor.reload() => result.unwrap_err(),
+            () = worker.serve(&counters, || false) => panic!("the worker has ended"),
+        };
+        assert!(error.contains("upgrade the agent first"), "{error}");
     }
 }

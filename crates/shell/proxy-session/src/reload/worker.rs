@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use model::{Str, tunnel::TunnelStatus};
 use proxy::{Counters, Handover, Stage};
@@ -13,6 +14,8 @@ use super::channel::{Channel, Inheritance, Message};
 
 /// An obstacle may quote a response of the agent, and must fit a message.
 const MAX_OBSTACLE_CHARS: usize = 1_024;
+const OUTDATED_AGENT: &str = "an agent of release 0.6.0 or earlier does not support reloads, so \
+    the proxy keeps running as it is; upgrade the agent first, or restart the proxy";
 
 /// Dropping the worker tells the supervisor that this process has stopped serving.
 #[derive(Debug)]
@@ -26,12 +29,21 @@ pub struct Worker {
     expected_tunnels: BTreeMap<Str, u32>,
     /// Number of the proxy's other processes. The agent waits for as many to enforce a removal.
     pub(crate) other_processes: Sender<usize>,
+    /// `true` while the agent is one that would let a retired process decide the proxy's health.
+    pub(crate) has_outdated_agent: Arc<AtomicBool>,
 }
 
 impl Worker {
     pub(super) fn first(channel: Channel) -> Self {
         let (handover, proxy_id, expected_tunnels) = Default::default();
-        Self { channel, handover, proxy_id, expected_tunnels, other_processes: Sender::new(0) }
+        Self {
+            channel,
+            handover,
+            proxy_id,
+            expected_tunnels,
+            other_processes: Sender::new(0),
+            has_outdated_agent: Arc::default(),
+        }
     }
 
     /// Receives the sockets from the supervisor, whose channel is the standard input.
@@ -86,6 +98,10 @@ impl Worker {
                 return channel
                     .send_inheritance(proxy_id.clone(), handover.sockets(), tunnels)
                     .await;
+            }
+            Message::CheckAgent => {
+                let is_outdated = self.has_outdated_agent.load(Ordering::Relaxed);
+                return self.report(is_outdated.then(|| OUTDATED_AGENT.to_owned())).await;
             }
             Message::CheckPorts if is_binding && handover.has_unclaimed_socket() => {
                 let binding = || Some("it cannot read its address for metrics".to_owned());

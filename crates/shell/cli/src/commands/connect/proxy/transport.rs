@@ -34,6 +34,10 @@ impl Transport for Client {
 }
 
 impl Lines for LineStream {
+    fn has_header(&self, name: &str) -> bool {
+        self.headers.contains_key(name)
+    }
+
     fn next_line(&mut self, max_bytes: usize) -> Pending<'_, Option<Vec<u8>>> {
         Box::pin(async move { Ok(self.next_whole(max_bytes).await?) })
     }
