@@ -193,3 +193,16 @@ fn reload_is_refused_beside_an_agent_of_the_last_release() {
         assert_reload_is_refused(host, "upgrade the agent first");
     });
 }
+
+#[test]
+#[ignore = "release: upgrade"]
+fn reload_is_refused_for_a_proxy_of_the_last_release() {
+    let release = binary::last_release();
+    hosts::test(|network| {
+        let host = &network.host("host");
+        host.init("");
+        let _api = register(host, "");
+        host.ok(&format!("ln -sf {} installed", release.display()));
+        assert_reload_is_refused(host, "needs one restart");
+    });
+}
