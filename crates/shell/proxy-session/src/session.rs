@@ -272,9 +272,73 @@ fn without_http_intentions(mut plan: Plan) -> Plan {
 
 #[cfg(test)]
 mod tests {
+    use std::future::{pending, ready};
+
+    use bytes::Bytes;
+    use mesh::plan::{Acknowledgement, Message};
     use proxy::Stage;
+    use tokio::process::Command;
 
     use super::*;
+    use crate::reload::Supervisor;
+    use crate::transport::{ApiRequest, Lines, Pending, Transport};
+
+    /// An agent that sends one update on each stream, and collects the acknowledgements.
+    struct FakeAgent(Sender<Vec<Acknowledgement>>);
+
+    struct FakeStream(Option<Vec<u8>>);
+
+    impl Transport for FakeAgent {
+        fn send(&self, request: &ApiRequest<'_>) -> Pending<'_, Bytes> {
+            if request.path.contains("proxy-ack") {
+                let ack = serde_json::from_value(request.body.unwrap().clone()).unwrap();
+                self.0.send_modify(|acks| acks.push(ack));
+            }
+            Box::pin(ready(Ok(Bytes::from_static(b"true"))))
+        }
+
+        fn open_stream(&self, _: &ApiRequest<'_>) -> Pending<'_, Box<dyn Lines>> {
+            let line = Message::Update(Update::default()).encode_with_keys().unwrap();
+            let stream: Box<dyn Lines> = Box::new(FakeStream(Some(line)));
+            Box::pin(ready(Ok(stream)))
+        }
+
+        fn close_idle_connection(&self) {}
+    }
+
+    impl Lines for FakeStream {
+        fn has_header(&self, _: &str) -> bool {
+            true
+        }
+
+        fn next_line(&mut self, _: usize) -> Pending<'_, Option<Vec<u8>>> {
+            let Some(line) = self.0.take() else { return Box::pin(pending()) };
+            Box::pin(ready(Ok(Some(line))))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn retired_process_announces_no_exit() {
+        for (stage, announces) in [(Stage::Active, true), (Stage::Retired, false)] {
+            let (_supervisor, worker) = Supervisor::new(Command::new("false")).unwrap();
+            worker.other_processes.send_replace(2);
+            let acks = Sender::new(Vec::<Acknowledgement>::new());
+            let connect = || -> Result<Box<dyn Transport>, SessionError> {
+                Ok(Box::new(FakeAgent(acks.clone())))
+            };
+            let interrupted = async || {
+                drop(acks.subscribe().wait_for(|acks| !acks.is_empty()).await.unwrap());
+                worker.handover.enter(stage);
+            };
+            let token_status = TokenStatus::default();
+            let source = ProxySource::Registered("web".to_owned());
+            let session = Session::new(&token_status, &worker);
+            let running = Box::pin(session.run(&connect, &source, NonZeroUsize::MIN, interrupted));
+            tokio::time::timeout(Duration::from_secs(30), running).await.unwrap().unwrap();
+            assert_eq!(acks.borrow().iter().any(|ack| ack.stopping), announces, "{stage:?}");
+            assert!(acks.borrow().iter().all(|ack| ack.other_processes == 2));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_retired_process_stops_without_its_agent() {
