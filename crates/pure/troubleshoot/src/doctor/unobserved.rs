@@ -118,6 +118,24 @@ impl Query for UnobservedQuery {
     }
 }
 
+/// Returns `true` if a proxy has reported calls from `source` to `destination`, or if an upstream
+/// leads there. Both ends are case-folded.
+pub fn is_known_call(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    datacenter: &Str,
+    source: &FlowEnd,
+    destination: &FlowEnd,
+) -> bool {
+    let pairs = leader.histories(source).into_iter().filter(|it| it.source.matches(source));
+    if pairs.filter_map(|it| it.destination).any(|it| it.matches(destination)) {
+        return true;
+    }
+    let tenancy = Tenancy::of_partition(&source.partition);
+    let links = Links::read(reader, &tenancy, datacenter, None).all;
+    links.iter().any(|it| end(&it.source) == *source && end(&it.destination) == *destination)
+}
+
 /// Returns whether the upstreams of a stopped sidecar had calls in its last minute. Its agent marks
 /// the report as truncated if so, because those flows expire.
 fn was_calling(leader: &dyn LeaderView, proxy: &CheckServiceNode) -> Option<bool> {

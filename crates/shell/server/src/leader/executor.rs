@@ -236,7 +236,8 @@ impl Executor {
             if let Operation::InquireOfPeer(params) = &operation
                 && params.is_from_source_host(&*self.acl.resolve(caller)?)
             {
-                return Box::pin(self.operations.operate(request, None, operation)).await;
+                let reply = Box::pin(params.run_for_host(&self.operations.peerings)).await;
+                return reply.map(Outcome::InquireOfPeer).ok_or(denial);
             }
             let Operation::DiagnosePeerings(params) = operation else { return Err(denial) };
             let params = params.for_host(&*self.acl.resolve(caller)?).ok_or(denial)?;

@@ -36,6 +36,8 @@ const MAX_REUSED_AGE: Duration = Duration::from_secs(2);
 /// Time for which an inquiry is repeated after a read. A live page reads every 5 s.
 const WANTED_FOR: Duration = Duration::from_secs(12);
 const MAX_AGE: Duration = Duration::from_secs(30);
+/// Time for which a request waits for the first result of an inquiry.
+const FIRST_RESULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A peering's ID and an encoded inquiry.
 type Key = (Str, Vec<u8>);
@@ -49,6 +51,8 @@ struct Entry {
     read_at: Instant,
     asked_at: Option<Instant>,
     reply: Option<(Instant, Arc<[u8]>)>,
+    /// The reason why the last inquiry got no reply.
+    error: Option<Unchecked>,
     /// The [`Hold`] of the last diagnosis that needed the reply.
     hold: Weak<()>,
 }
@@ -88,6 +92,27 @@ impl ReplyCache {
         Some(Facts::from_reply(&reply)?.aged(age).to_reply().into())
     }
 
+    /// Returns the last result of the passive form of `inquiry`, or waits for the first one.
+    pub(super) async fn wait(&self, id: &Str, inquiry: &Inquiry) -> Result<Facts, Unchecked> {
+        // Other spellings of the names must not add entries.
+        let source = inquiry.source.case_folded();
+        let destination = inquiry.destination.case_folded();
+        let key = (id.clone(), Inquiry { source, destination, is_passive: true }.encode());
+        let deadline = rt::now() + FIRST_RESULT_TIMEOUT;
+        while rt::now() < deadline {
+            if let Some(reply) = self.get(id, &key.1) {
+                return Facts::from_reply(&reply).ok_or(Unchecked::Invalid);
+            }
+            let error =
+                self.with_wanted(&key, |entry| entry.error).ok_or(Unchecked::RateLimited)?;
+            if let Some(error) = error {
+                return Err(error);
+            }
+            rt::sleep(TICK / 5).await;
+        }
+        Err(Unchecked::Timeout)
+    }
+
     /// Returns `true` if the diagnosis must send the inquiry and [record](Self::record) the result.
     /// The cache then does not send it too. A full cache could not keep the reply.
     pub(super) fn reserve(&self, key: &Key, hold: &Hold) -> bool {
@@ -115,7 +140,8 @@ impl ReplyCache {
             return None;
         }
         self.added.notify_one();
-        let entry = Entry { read_at: now, asked_at: None, reply: None, hold: Weak::new() };
+        let entry =
+            Entry { read_at: now, asked_at: None, reply: None, error: None, hold: Weak::new() };
         Some(visit(entries.entry(key.clone()).or_insert(entry)))
     }
 
@@ -124,6 +150,7 @@ impl ReplyCache {
         let mut entries = self.entries.lock();
         let Some(entry) = entries.get_mut(key) else { return false };
         entry.asked_at = Some(rt::now());
+        entry.error = result.as_ref().err().copied();
         if result == Err(Unchecked::RateLimited) {
             return false;
         }
@@ -220,6 +247,30 @@ mod tests {
         drop(hold);
         tokio::time::advance(REFRESH_INTERVAL).await;
         assert_eq!(cache.take_due(), [key]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_requests_send_one_passive_inquiry() {
+        let cache = ReplyCache::default();
+        let asked = Mutex::new(Vec::new());
+        let ask = |key: Key| {
+            asked.lock().push(Inquiry::decode(&key.1).unwrap().is_passive);
+            std::future::ready(Err(Unchecked::Unsupported))
+        };
+        let requests = async {
+            for name in ["api", "API"].repeat(50) {
+                let name = QualifiedName::in_default_namespace(name);
+                let inquiry =
+                    Inquiry { source: name.clone(), destination: name, is_passive: false };
+                assert_eq!(cache.wait(&"id".into(), &inquiry).await, Err(Unchecked::Unsupported));
+            }
+        };
+        tokio::select! {
+            biased;
+            () = requests => {}
+            () = cache.run(ask, || ()) => {}
+        }
+        assert_eq!(asked.into_inner(), [true]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -548,3 +548,27 @@ fn current_calls_verify_the_only_address_of_an_import() {
         assert_eq!(details.contains("Reachability is unknown"), is_unknown, "{details}");
     }
 }
+
+#[test]
+fn upstream_makes_only_its_own_call_known() {
+    use crate::doctor::{causes::folded_end, unobserved::is_known_call};
+
+    let mut fixture = Fixture::new();
+    let mut caller = sidecar("caller", "");
+    caller["Proxy"]["Upstreams"] =
+        json!([{"DestinationName": "api", "DestinationPeer": "cluster-a", "LocalBindPort": 9}]);
+    fixture.register_on(&node(), &caller, &[]);
+    let reader = Reader::new(&fixture.store);
+    let end = |peer: &str, name: &str| folded_end(&peer.into(), "default", "default", name);
+    for (source, peer, destination, expected) in [
+        ("web", "cluster-a", "api", true),
+        ("job", "cluster-a", "api", false),
+        ("web", "cluster-b", "api", false),
+        ("web", "cluster-a", "db", false),
+    ] {
+        let from = end("", source);
+        let to = end(peer, destination);
+        let is_known = is_known_call(&reader, &fixture.leader, &"dc1".into(), &from, &to);
+        assert_eq!(is_known, expected, "{from} -> {to}");
+    }
+}

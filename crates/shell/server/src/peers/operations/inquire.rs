@@ -12,6 +12,7 @@ use state::{
 };
 use troubleshoot::{
     destination::{DestinationQuery, Facts, Inquiry, NoReply, Reachability, Unchecked},
+    doctor::{causes::folded_end, unobserved::is_known_call},
     observed::catalog_permissions,
 };
 
@@ -32,7 +33,7 @@ impl InquireOfPeer {
     }
 
     /// Returns `true` if `caller` is a joined host's token for the source. `consul doctor` gives it
-    /// the peer's cause for that service's calls, so it may ask without the required permissions.
+    /// the peer's cause for that service's calls, so it may use [`Self::run_for_host`].
     pub(crate) fn is_from_source_host(&self, caller: &Identity) -> bool {
         let Inquiry { source, destination, .. } = &self.inquiry;
         let tenancy =
@@ -49,6 +50,35 @@ impl InquireOfPeer {
             .is_some_and(|it| it.host.is_some() && it.tenancy().partition == self.partition)
             && caller.allows(&write)
             && caller.can_read_service(&imports, &destination.namespace, &destination.name)
+    }
+
+    /// Returns the cached reply to the passive inquiry, so that a host can neither make the peer
+    /// dial nor use up its rate limit. Returns `None` unless the source calls the destination.
+    pub(crate) async fn run_for_host(
+        &self,
+        peerings: &PeeringManager,
+    ) -> Option<Result<Facts, NoReply>> {
+        if !self.is_about_known_call(peerings) {
+            return None;
+        }
+        let query = PeeringGet { partition: self.partition.clone(), name: self.peer.clone() };
+        let row = peerings.replica.store().query(&query);
+        let remote_partition =
+            row.as_ref().map(|row| row.peering.remote.partition.clone()).unwrap_or_default();
+        let result = match row.filter(|row| is_subscribed(peerings, &row.peering.id)) {
+            Some(row) => peerings.replies.wait(&row.peering.id, &self.inquiry).await,
+            None => Err(Unchecked::NotConnected),
+        };
+        Some(result.map_err(|reason| NoReply { reason, remote_partition }))
+    }
+
+    fn is_about_known_call(&self, peerings: &PeeringManager) -> bool {
+        let Inquiry { source, destination, .. } = &self.inquiry;
+        let from = folded_end(&PeerName::local(), &self.partition, &source.namespace, &source.name);
+        let to = folded_end(&self.peer, &self.partition, &destination.namespace, &destination.name);
+        let store = peerings.replica.store();
+        let datacenter = &peerings.replica.options().datacenter;
+        is_known_call(&Reader::new(&store), &*peerings.leader_view(), datacenter, &from, &to)
     }
 }
 
@@ -79,6 +109,12 @@ impl DialFromGateways {
     }
 }
 
+/// Returns `true` once the peer's subscriptions have said whether it supports inquiries.
+fn is_subscribed(peerings: &PeeringManager, id: &Str) -> bool {
+    let link = peerings.streams.record(id).and_then(|record| record.link);
+    link.is_some_and(|link| link.last_ack.is_some())
+}
+
 pub(crate) async fn inquire_of_peer(
     peerings: &PeeringManager,
     InquireOfPeer { partition, peer, inquiry }: InquireOfPeer,
@@ -87,9 +123,9 @@ pub(crate) async fn inquire_of_peer(
     let remote_partition = row.as_ref().map(|row| row.peering.remote.partition.clone());
     let asking = async {
         let id = row.ok_or(Unchecked::NotConnected)?.peering.id.clone();
-        // The peer's subscriptions say whether it supports inquiries.
-        let link = peerings.streams.record(&id).and_then(|record| record.link);
-        link.and_then(|link| link.last_ack).ok_or(Unchecked::NotConnected)?;
+        if !is_subscribed(peerings, &id) {
+            return Err(Unchecked::NotConnected);
+        }
         peerings.inquiries.ask(&id, &inquiry).await
     };
     let remote_partition = remote_partition.unwrap_or_default();
