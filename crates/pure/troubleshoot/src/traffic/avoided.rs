@@ -21,6 +21,19 @@ fn is_on_path(flow: &Flow, flows: &[(Hop, &Flow)]) -> bool {
     flow.key.source.is_some() || ends.any(|end: &FlowEnd| !end.peer.is_local())
 }
 
+/// Returns the late dial for which the last failed call may have waited. An endpoint stays in
+/// `failed_dials` while it is avoided, which says nothing about the calls to the others.
+fn awaited_dial(flow: &Flow) -> Option<&FailedDial> {
+    // A dial to a host that is off fails only after seconds.
+    let is_late = |it: Reason| matches!(it, Reason::ConnectTimeout | Reason::ConnectFailed);
+    let error = flow.last_error.as_ref().filter(|error| {
+        (error.reason == Reason::Canceled || is_late(error.reason))
+            && flow.recent.failed_for(error.reason) > 0
+    })?;
+    let mut late = flow.failed_dials.iter().filter(|it| is_late(it.reason));
+    late.find(|it| error.endpoint.is_empty() || it.endpoint == error.endpoint)
+}
+
 /// Returns `flows` with a local caller's cancellations counted as connect timeouts, if a dial on
 /// the path is late and the calls do not arrive. Envoy and proxies of release 0.6.0 report only
 /// that the caller left.
@@ -32,18 +45,13 @@ pub(super) fn blame_late_dials(flows: &[(Hop, &Flow)]) -> Option<Vec<(Hop, Flow)
     if canceled(Hop::Destination).saturating_mul(2) >= canceled(Hop::Source) {
         return None;
     }
-    // A dial to a host that is off fails only after seconds.
-    let late = |flow: &Flow| {
-        let mut dials = flow.failed_dials.iter();
-        dials
-            .find(|it| matches!(it.reason, Reason::ConnectTimeout | Reason::ConnectFailed))
-            .cloned()
-    };
     let is_dialing = |&(hop, flow): &(Hop, &Flow)| {
         hop != Hop::Destination
             && flow.is_current()
             && is_on_path(flow, flows)
-            && (late(flow).is_some() || flow.recent.failed_for(Reason::ConnectTimeout) > 0)
+            && (awaited_dial(flow).is_some()
+                || (flow.failed_dials.is_empty()
+                    && flow.recent.failed_for(Reason::ConnectTimeout) > 0))
     };
     let last = flows.iter().filter(|it| is_dialing(it)).map(|(hop, _)| *hop).max()?;
     let revise = |seen: &(Hop, &Flow)| {
@@ -57,7 +65,8 @@ pub(super) fn blame_late_dials(flows: &[(Hop, &Flow)]) -> Option<Vec<(Hop, Flow)
                 counts.add(&Counts { failures, ..Counts::default() });
             }
             if let Some(error) = flow.last_error.take_if(|it| it.reason == Reason::Canceled) {
-                let endpoint = late(seen.1).map_or(error.endpoint, |dial| dial.endpoint);
+                let endpoint =
+                    awaited_dial(seen.1).map_or(error.endpoint, |it| it.endpoint.clone());
                 flow.last_error =
                     Some(LastError { reason: Reason::ConnectTimeout, endpoint, ..error });
             }

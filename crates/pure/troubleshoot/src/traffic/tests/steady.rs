@@ -201,6 +201,7 @@ fn cancellations_count_while_a_dial_or_a_connection_is_late() {
             let all = run(false, |at, second| {
                 for _ in 0..10 {
                     let failure = error(reason).filter(|_| fails() && FAULT.contains(&at));
+                    let failure = failure.map(|it| LastError { endpoint: AVOIDED.into(), ..it });
                     second.gateway.add(1, None, failure.clone().filter(|_| hop == Hop::Gateway));
                     second.instances[0].add(failure.is_none().into(), None, None);
                     second.source.add(1, None, failure);
@@ -258,5 +259,20 @@ fn worker_on_an_empty_queue_is_a_warning_but_a_frozen_server_is_broken() {
         });
         expect(&all, if gives_up { SETTLED } else { FAULT }, &[status], case);
         expect(&all, FAULT.end + 4..END, &[Status::Ok], case);
+    }
+}
+
+#[test]
+fn cancellations_at_another_endpoint_are_not_blamed_on_the_avoided_one() {
+    for hop in [Hop::Source, Hop::Gateway] {
+        let all = run(true, |at, second| {
+            for call in 0..12 {
+                second.source.add(1, None, error(Reason::Canceled).filter(|_| call == 0));
+            }
+            second.gateway.add(1, None, None);
+            let batch = if hop == Hop::Source { &mut second.source } else { &mut second.gateway };
+            avoid(batch, at, Reason::ConnectTimeout, 1);
+        });
+        expect(&all, SETTLED, &[Warning], &format!("{hop:?}"));
     }
 }
