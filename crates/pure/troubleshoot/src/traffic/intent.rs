@@ -112,10 +112,11 @@ pub(super) fn may_be_normal_wait(found: &Assessment, flows: &[(Hop, &Flow)]) -> 
                 && flow.latest.failed() == waiting
                 && !has_given_up
         };
-        let mut own = flows.iter().filter(|(hop, flow)| {
+        let own = flows.iter().filter(|(hop, flow)| {
             Some(*hop) == found.measured_at && flow.key.source.is_some() && flow.is_current()
         });
-        return own.all(is_worker);
+        let mut own = own.peekable();
+        return own.peek().is_some() && own.all(is_worker);
     }
     // Without the timing of the data, a one-way protocol looks like a caller that gives up.
     let is_one_way = flows.get(cause.flow).is_some_and(|(_, flow)| {

@@ -276,3 +276,11 @@ fn cancellations_at_another_endpoint_are_not_blamed_on_the_avoided_one() {
         expect(&all, SETTLED, &[Warning], &format!("{hop:?}"));
     }
 }
+
+#[test]
+fn wait_is_normal_only_if_a_current_flow_shows_a_worker() {
+    let worker = Flow { is_http: false, ..flow(1, Reason::Unanswered, 0) };
+    let found = assess([(Hop::Source, &worker)]);
+    assert!(intent::may_be_normal_wait(&found, &[(Hop::Source, &worker)]));
+    assert!(!intent::may_be_normal_wait(&found, &[(Hop::Source, &aged(worker, 50))]));
+}
