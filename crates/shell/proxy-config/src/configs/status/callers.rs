@@ -3,15 +3,8 @@
 
 use std::time::Duration;
 
-use mesh::{
-    plan::{Plan, ProxyKind},
-    traffic::Batch,
-};
-use model::{
-    agent::ScopedId,
-    intention::Service,
-    mesh::traffic::{Direction, WINDOW},
-};
+use mesh::plan::{Plan, ProxyKind};
+use model::{agent::ScopedId, intention::Service, mesh::traffic::WINDOW};
 use tokio::time::Instant;
 
 use super::{Record, Records, StatusBoard};
@@ -22,20 +15,39 @@ pub(super) enum UpstreamUse {
     /// The proxy is no sidecar, or does not report.
     #[default]
     Unknown,
+    /// No calls since this time, which is too recent to show that the application makes none.
+    Observing(Duration),
     Idle,
-    /// The calling service, and the time of its last call since the board's start.
+    /// The calling service, and the time of its last possible call since the board's start.
     Called(Box<Service>, Duration),
 }
 
 impl UpstreamUse {
-    pub(super) fn observe(&mut self, plan: &Plan, batches: &[Batch], now: Duration) {
+    pub(super) fn observe(&mut self, plan: &Plan, has_calls: bool, now: Duration) {
         if plan.kind != ProxyKind::Sidecar || plan.destinations.is_none() {
             *self = Self::Unknown;
-        } else if batches.iter().any(|it| it.key.direction == Direction::Outbound) {
+        } else if has_calls {
             let service = Service { name: plan.service.clone(), tenancy: plan.tenancy.clone() };
             *self = Self::Called(Box::new(service), now);
-        } else if !self.is_recent(now) {
-            *self = Self::Idle;
+        } else {
+            self.observe_no_calls(now);
+        }
+    }
+
+    fn observe_no_calls(&mut self, now: Duration) {
+        match *self {
+            Self::Unknown => *self = Self::Observing(now),
+            Self::Observing(at) | Self::Called(_, at) if now.saturating_sub(at) >= WINDOW => {
+                *self = Self::Idle;
+            }
+            _ => {}
+        }
+    }
+
+    /// Restarts the observation after a time without reports, in which calls went unseen.
+    pub(super) fn resume(&mut self, now: Duration) {
+        if let Self::Observing(at) | Self::Called(_, at) = self {
+            *at = now;
         }
     }
 
@@ -71,4 +83,16 @@ impl StatusBoard {
         };
         records.by_proxy.iter().filter_map(caller).collect()
     }
+}
+
+#[test]
+fn sidecar_is_idle_only_after_a_whole_window_of_reports() {
+    let mut usage = UpstreamUse::Unknown;
+    usage.observe_no_calls(WINDOW);
+    usage.observe_no_calls(WINDOW + WINDOW / 2);
+    usage.resume(WINDOW * 5);
+    usage.observe_no_calls(WINDOW * 5);
+    assert!(matches!(usage, UpstreamUse::Observing(_)), "{usage:?}");
+    usage.observe_no_calls(WINDOW * 6);
+    assert!(matches!(usage, UpstreamUse::Idle), "{usage:?}");
 }

@@ -53,7 +53,7 @@ impl Record {
         // After a clean exit, the report is complete only if no calls can be failing unseen.
         let is_final = self.status.stopped
             && self.streams.is_empty()
-            && !matches!(self.upstream_use, UpstreamUse::Unknown);
+            && !matches!(self.upstream_use, UpstreamUse::Unknown | UpstreamUse::Observing(_));
         traffic.is_truncated |= is_final && self.upstream_use.is_called();
         (is_reporting || is_final || !traffic.flows.is_empty()).then_some(traffic)
     }
@@ -84,6 +84,8 @@ impl StatusBoard {
         if let Some(plan) = stream.and_then(|it| it.plan.clone()) {
             records.add_usage(proxy, &plan, &report.batches);
         }
+        // Bytes on a pooled connection are a use too.
+        let has_calls = report.batches.iter().any(|it| it.key.direction == Direction::Outbound);
         report.batches.retain(Batch::has_outcomes);
         let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
         let Record { streams, retired, calls, reported_at, listeners, upstream_use, .. } = record;
@@ -93,7 +95,10 @@ impl StatusBoard {
         }
         let now = Instant::now().duration_since(self.started_at);
         if let Some(plan) = stream.as_ref().and_then(|it| it.plan.as_ref()) {
-            upstream_use.observe(plan, &report.batches, now);
+            if ack_key.is_some() && now > *reported_at + REPORT_TIMEOUT {
+                upstream_use.resume(now);
+            }
+            upstream_use.observe(plan, has_calls, now);
         }
         if report.is_truncated {
             calls.mark_truncated(now);
