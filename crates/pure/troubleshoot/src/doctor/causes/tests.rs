@@ -442,3 +442,9 @@ fn stream_that_is_down_does_not_change_the_code_of_a_failing_call() {
         assert_eq!(causes.into_findings(&BTreeSet::new())[0].code, code);
     }
 }
+
+#[test]
+fn deregistered_sidecar_is_a_warning_once_it_has_stopped() {
+    let status = |runs| crate::doctor::harm::deregistered_sidecar(String::new(), runs).status;
+    assert_eq!([true, false].map(status), [Status::Unknown, Status::Warning]);
+}

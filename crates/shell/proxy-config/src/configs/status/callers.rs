@@ -34,7 +34,7 @@ impl UpstreamUse {
         }
     }
 
-    fn observe_no_calls(&mut self, now: Duration) {
+    pub(super) fn observe_no_calls(&mut self, now: Duration) {
         match *self {
             Self::Unknown => *self = Self::Observing(now),
             Self::Observing(at) | Self::Called(_, at) if now.saturating_sub(at) >= WINDOW => {

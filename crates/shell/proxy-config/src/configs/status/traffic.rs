@@ -50,6 +50,10 @@ impl Record {
         if !is_reporting && !self.status.stopped && !self.upstream_use.is_called() {
             self.upstream_use = UpstreamUse::Unknown;
         }
+        // An idle Envoy sends no report that would end the use.
+        if stream.is_some_and(|it| it.ack_key.is_none()) && self.upstream_use.is_called() {
+            self.upstream_use.observe_no_calls(now);
+        }
         // After a clean exit, the report is complete only if no calls can be failing unseen.
         let is_final = self.status.stopped
             && self.streams.is_empty()
@@ -134,6 +138,23 @@ mod tests {
     use model::mesh::traffic::{Counts, FlowEnd, FlowKey, Reason};
 
     use super::*;
+
+    #[test]
+    fn call_of_an_idle_envoy_expires_without_a_report() {
+        use crate::configs::{assembly::tests::plan, progress::Progress};
+
+        let plan = mesh::plan::Plan { destinations: Some(Destinations::default()), ..plan(&[]) };
+        let mut record = Record::default();
+        record.upstream_use.observe(&plan, true, Duration::ZERO);
+        let mut stream = Progress::new("envoy".into(), None);
+        stream.can_report = true;
+        stream.plan = Some(plan.into());
+        record.streams.insert(1, Box::new(stream));
+        for (now, expected) in [(WINDOW / 2, true), (WINDOW, false)] {
+            record.traffic(now);
+            assert_eq!(record.upstream_use.is_called(), expected);
+        }
+    }
 
     #[test]
     fn only_outbound_failures_to_a_former_destination_are_obsolete() {

@@ -19,6 +19,7 @@ use tokio::{
 };
 use troubleshoot::{
     call::{Vantage, listener, sidecar::public_address},
+    doctor::harm::deregistered_sidecar,
     report::{Code, Finding},
 };
 
@@ -96,9 +97,8 @@ fn deregistered(agent: &Agent) -> Vec<Finding> {
                 local.node().node,
                 service.name
             );
-            findings.push(Finding::new(Code::ProxyDeregistered, summary).effect(
-                "No proxy reports those calls. They fail once it stops, or its endpoints change.",
-            ));
+            let is_running = agent.proxy_configs().has_deregistered_proxy(&service);
+            findings.push(deregistered_sidecar(summary, is_running));
         }
     }
     findings
