@@ -300,6 +300,11 @@ impl Causes {
         };
         let working = services(|it| !it.is_broken() && it.code != Code::ProxyAgentFailed);
         let confirmed = services(|it| matches!(it.status, Status::Ok | Status::Warning));
+        let usable: BTreeSet<FlowEnd> = judged
+            .iter()
+            .filter(|it| it.1.status.exit_code() == 0 && support.usage.takes_calls(it.0))
+            .map(|it| service_of(it.0))
+            .collect();
         for (proxy, mut worst) in judged {
             // The leader's own report covers a proxy without an agent that has no status.
             let is_covered =
@@ -323,7 +328,8 @@ impl Causes {
             let is_of_node = matches!(worst.code, Code::ProxyAgentFailed | Code::ProxySilent);
             let owner =
                 if is_of_node { proxy.node.to_string() } else { service_of(proxy).to_string() };
-            let has_spare = confirmed.contains(&service_of(proxy));
+            let spares = if worst.code == Code::ProxyUnresponsive { &usable } else { &confirmed };
+            let has_spare = spares.contains(&service_of(proxy));
             let basis = support.usage.basis(proxy, &worst.code, has_spare, now);
             let key = (worst.code.clone(), worst.status.severity(), owner, basis);
             groups.entry(key).or_default().push((proxy, worst));

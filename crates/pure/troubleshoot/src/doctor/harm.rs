@@ -94,26 +94,41 @@ pub struct ProxyUsage {
     pub was_calling: BTreeMap<InstanceKey, bool>,
 }
 
+fn key_of(proxy: &ProxyReport) -> InstanceKey {
+    (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone())
+}
+
 impl ProxyUsage {
+    /// Returns `false` if callers would not turn to the proxy, even if it works.
+    pub(super) fn takes_calls(&self, proxy: &ProxyReport) -> bool {
+        let key = key_of(proxy);
+        !self.in_maintenance.contains(&key) && !self.without_application.contains(&key)
+    }
+
+    /// Returns `true` if all callers can avoid the proxy when it freezes. The clients of an ingress
+    /// or API gateway are outside the mesh, and avoid nothing.
+    fn is_avoidable(&self, proxy: &ProxyReport, has_spare: bool) -> bool {
+        let is_edge = matches!(proxy.kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway);
+        !is_edge && self.is_replaceable(proxy) && has_spare
+    }
+
     /// A spare takes over the inbound calls, but not those of the proxy's own application.
     fn is_replaceable(&self, proxy: &ProxyReport) -> bool {
-        let key = (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone());
-        !proxy.is_sidecar() || self.inbound_only.contains(&key)
+        !proxy.is_sidecar() || self.inbound_only.contains(&key_of(proxy))
     }
 
     /// Returns the nodes all of whose proxies have a working spare on another node, to which the
     /// calling proxies would turn.
     pub fn redundant_nodes(&self, proxies: &[ProxyReport], now: Timestamp) -> BTreeSet<String> {
         let mut working = BTreeMap::<FlowEnd, Vec<&NodeName>>::new();
-        for proxy in proxies.iter().filter(|it| Status::of(&it.findings(now)).exit_code() == 0) {
+        let usable = proxies.iter().filter(|it| self.takes_calls(it));
+        for proxy in usable.filter(|it| Status::of(&it.findings(now)).exit_code() == 0) {
             working.entry(service_of(proxy)).or_default().push(&proxy.node);
         }
         let mut nodes: BTreeSet<String> = proxies.iter().map(|it| it.node.to_string()).collect();
         for proxy in proxies {
             let mut others = working.get(&service_of(proxy)).into_iter().flatten();
-            let is_edge =
-                matches!(proxy.kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway);
-            if is_edge || !self.is_replaceable(proxy) || others.all(|node| **node == proxy.node) {
+            if !self.is_avoidable(proxy, others.any(|node| **node != proxy.node)) {
                 nodes.remove(proxy.node.as_str());
             }
         }
@@ -128,10 +143,10 @@ impl ProxyUsage {
         has_spare: bool,
         now: Timestamp,
     ) -> Basis {
-        let key = (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone());
+        let key = key_of(proxy);
         let is_risk = match code {
             Code::ProxyDisconnected => has_spare && self.is_replaceable(proxy),
-            Code::ProxyUnresponsive if has_spare && self.is_replaceable(proxy) => true,
+            Code::ProxyUnresponsive if self.is_avoidable(proxy, has_spare) => true,
             // It may be starting.
             Code::ProxyNeverConnected | Code::ProxyUnreported => {
                 let service = service_of(proxy);

@@ -448,3 +448,27 @@ fn deregistered_sidecar_is_a_warning_once_it_has_stopped() {
     let status = |runs| crate::doctor::harm::deregistered_sidecar(String::new(), runs).status;
     assert_eq!([true, false].map(status), [Status::Unknown, Status::Warning]);
 }
+
+#[test]
+fn frozen_proxy_needs_a_spare_to_which_its_callers_turn() {
+    let twin = || BTreeSet::from([("n2".into(), DEFAULT.into(), "gw-proxy".into())]);
+    let none = ProxyUsage::default;
+    for (kind, usage, expected) in [
+        (ServiceKind::MeshGateway, none(), Status::Warning),
+        (ServiceKind::IngressGateway, none(), Status::Broken),
+        (ServiceKind::ApiGateway, none(), Status::Broken),
+        (ServiceKind::MeshGateway, ProxyUsage { in_maintenance: twin(), ..none() }, Status::Broken),
+        (
+            ServiceKind::MeshGateway,
+            ProxyUsage { without_application: twin(), ..none() },
+            Status::Broken,
+        ),
+    ] {
+        let both = [("n1", ConfigState::Unresponsive), ("n2", ConfigState::Current)]
+            .map(|(node, state)| ProxyReport { kind: kind.clone(), ..proxy("gw", node, state) });
+        let now = Timestamp::default();
+        assert_eq!(usage.redundant_nodes(&both, now).is_empty(), expected == Status::Broken);
+        let support = Support { usage, ..Support::default() };
+        assert_eq!(status(Causes::new(&both, &support, Vec::new(), now)), expected, "{kind:?}");
+    }
+}
