@@ -15,7 +15,7 @@ use std::{
 use model::{NodeName, PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd};
 use serde::Deserialize;
 
-use super::harm::{Basis, ProxyUsage, is_independent_of_gateways};
+use super::harm::{Basis, ProxyUsage, is_independent_of_gateways, key_of};
 use crate::{
     call::root_cause,
     changes::before_failure,
@@ -344,6 +344,13 @@ impl Causes {
                 others.iter().map(|(it, _)| format!("{} on node {}", it.id, it.node)).collect();
             if !others.is_empty() {
                 cause.finding.evidence.push(format!("The same holds for {}.", list_names(&others)));
+            }
+            let addresses: Vec<String> = group
+                .iter()
+                .filter_map(|it| support.usage.unresponsive.get(&key_of(it.0)).cloned())
+                .collect();
+            if !addresses.is_empty() {
+                cause.finding.evidence.push(format!("Registered at {}.", list_names(&addresses)));
             }
             let is_down = first.is_broken() || first.code == Code::ProxyAgentFailed;
             for (proxy, _) in group.iter().filter(|_| is_down) {

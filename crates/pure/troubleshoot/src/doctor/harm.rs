@@ -92,9 +92,13 @@ pub struct ProxyUsage {
     /// For each stopped sidecar of which it is known, whether its upstreams had calls in its last
     /// minute.
     pub was_calling: BTreeMap<InstanceKey, bool>,
+    /// The services all of whose callers report their calls, and have a healthy failover target.
+    pub with_failover: BTreeSet<FlowEnd>,
+    /// The addresses of the proxies that do not respond to their agent.
+    pub unresponsive: BTreeMap<InstanceKey, String>,
 }
 
-fn key_of(proxy: &ProxyReport) -> InstanceKey {
+pub(super) fn key_of(proxy: &ProxyReport) -> InstanceKey {
     (proxy.node.clone(), proxy.namespace.clone(), proxy.id.clone())
 }
 
@@ -109,7 +113,9 @@ impl ProxyUsage {
     /// or API gateway are outside the mesh, and avoid nothing.
     fn is_avoidable(&self, proxy: &ProxyReport, has_spare: bool) -> bool {
         let is_edge = matches!(proxy.kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway);
-        !is_edge && self.is_replaceable(proxy) && has_spare
+        !is_edge
+            && self.is_replaceable(proxy)
+            && (has_spare || self.with_failover.contains(&service_of(proxy)))
     }
 
     /// A spare takes over the inbound calls, but not those of the proxy's own application.
@@ -117,19 +123,26 @@ impl ProxyUsage {
         !proxy.is_sidecar() || self.inbound_only.contains(&key_of(proxy))
     }
 
-    /// Returns the nodes all of whose proxies have a working spare on another node, to which the
-    /// calling proxies would turn.
-    pub fn redundant_nodes(&self, proxies: &[ProxyReport], now: Timestamp) -> BTreeSet<String> {
+    /// Returns the nodes all of whose proxies have a working spare on another node, or a failover
+    /// target. The value is `true` if they all have the latter, and so need no other node.
+    pub fn redundant_nodes(
+        &self,
+        proxies: &[ProxyReport],
+        now: Timestamp,
+    ) -> BTreeMap<String, bool> {
         let mut working = BTreeMap::<FlowEnd, Vec<&NodeName>>::new();
         let usable = proxies.iter().filter(|it| self.takes_calls(it));
         for proxy in usable.filter(|it| Status::of(&it.findings(now)).exit_code() == 0) {
             working.entry(service_of(proxy)).or_default().push(&proxy.node);
         }
-        let mut nodes: BTreeSet<String> = proxies.iter().map(|it| it.node.to_string()).collect();
+        let mut nodes: BTreeMap<String, bool> =
+            proxies.iter().map(|it| (it.node.to_string(), true)).collect();
         for proxy in proxies {
             let mut others = working.get(&service_of(proxy)).into_iter().flatten();
             if !self.is_avoidable(proxy, others.any(|node| **node != proxy.node)) {
                 nodes.remove(proxy.node.as_str());
+            } else if let Some(fails_over) = nodes.get_mut(proxy.node.as_str()) {
+                *fails_over &= self.with_failover.contains(&service_of(proxy));
             }
         }
         nodes
@@ -184,13 +197,20 @@ impl ProxyUsage {
     }
 }
 
-/// Lowers the findings of the `agents` about frozen proxies, if all are on one of the
-/// `redundant_nodes` and nothing in the `mesh` is broken. A second node could have the spares.
-pub fn settle_frozen(agents: &mut [Finding], mesh: &[Finding], redundant_nodes: &BTreeSet<String>) {
+/// Lowers the findings of the `agents` about frozen proxies, if all are on `redundant_nodes` and
+/// nothing in the `mesh` is broken. Several nodes need a failover, as they may be each other's
+/// spares.
+pub fn settle_frozen(
+    agents: &mut [Finding],
+    mesh: &[Finding],
+    redundant_nodes: &BTreeMap<String, bool>,
+) {
     let frozen = Vec::from_iter(agents.iter_mut().filter(|it| it.code == Code::ProxyFrozen));
     let hosts: BTreeSet<String> = frozen.iter().map(|it| it.remedy.host.clone()).collect();
-    if hosts.len() == 1 && hosts.is_subset(redundant_nodes) && !mesh.iter().any(Finding::is_broken)
-    {
+    let is_covered = |host: &String| {
+        redundant_nodes.get(host).is_some_and(|fails_over| *fails_over || hosts.len() == 1)
+    };
+    if hosts.iter().all(is_covered) && !mesh.iter().any(Finding::is_broken) {
         for finding in frozen {
             finding.set_status(Status::Warning);
             "Calls hang until their proxies turn to another instance."

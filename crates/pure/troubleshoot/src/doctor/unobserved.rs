@@ -4,12 +4,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use mesh::plan::UpstreamError;
+use mesh::{HostPort, plan::UpstreamError};
 use model::{
     CheckServiceNode, NodeService, PeerName, ProxyMode, Scope, ServiceKind, Str, Tenancy,
     acl::Required,
     catalog::SIDECAR_SUFFIX,
     mesh::central_config::merge_central_config,
+    mesh::proxy_status::ConfigState,
     mesh::traffic::{Direction, FlowEnd},
     tenancy::ALL_NAMESPACES,
 };
@@ -58,6 +59,9 @@ impl Query for UnobservedQuery {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Unobserved {
         let tenancy = Tenancy::of_partition(&self.partition);
         let mut links = Links::read(reader, &tenancy, &self.datacenter, None).all;
+        // Only an intention shows the callers without upstreams, whose failover is unknown.
+        let undeclared = links.iter().filter(|it| it.origin == Origin::Intention);
+        let undeclared: BTreeSet<FlowEnd> = undeclared.map(|it| end(&it.destination)).collect();
         links.retain(|link| {
             let is_named = |it: &ServiceRef| !(it.is_hidden() || it.is_wildcard() || it.is_query);
             !matches!(link.origin, Origin::Intention | Origin::Export | Origin::Linked)
@@ -69,7 +73,7 @@ impl Query for UnobservedQuery {
         let proxies: BTreeSet<FlowEnd> = instances.iter().filter_map(represented).collect();
         let (links, orphans): (Vec<_>, Vec<_>) =
             links.into_iter().partition(|link| proxies.contains(&end(&link.source)));
-        let mut calls = dead_ends(reader, leader, &links);
+        let (mut calls, mut standbys) = dead_ends(reader, leader, &links);
         // A running proxy that does not report may make calls that the servers do not know of.
         let mut usage = usage(reader, leader, &instances);
         let mut silent = BTreeSet::new();
@@ -94,6 +98,8 @@ impl Query for UnobservedQuery {
         }
         let is_partial = reader.missing_permission(&catalog_permissions(&self.partition)).is_some();
         if !is_partial {
+            standbys.retain(|(from, to)| !silent.contains(from) && !undeclared.contains(to));
+            usage.with_failover = with_failover(&links, &standbys);
             calls.extend(lost_gateways(leader, &orphans));
             calls.extend(lost_sidecars(leader, &instances));
         }
@@ -167,6 +173,15 @@ fn usage(
             usage.in_maintenance.insert(own.clone());
         }
         usage.was_calling.extend(was_calling(leader, instance).map(|it| (own.clone(), it)));
+        if leader
+            .proxy_status(instance)
+            .is_some_and(|it| it.status.state == ConfigState::Unresponsive)
+        {
+            let (address, port) = instance.dial_address(false);
+            usage
+                .unresponsive
+                .insert(own.clone(), HostPort { address: address.clone(), port }.to_string());
+        }
         let application = &proxy.destination_service_id;
         if !application.is_empty() && !running.contains(&key(instance, application)) {
             usage.without_application.insert(own.clone());
@@ -197,8 +212,28 @@ fn represented(instance: &CheckServiceNode) -> Option<FlowEnd> {
         .then(|| folded_end(&PeerName::local(), &row.partition, &row.namespace, name))
 }
 
-/// Returns the calls for which the source's proxy gets no healthy endpoint.
-fn dead_ends(reader: &Reader<'_>, leader: &dyn LeaderView, links: &[Link]) -> Vec<Call> {
+/// The sources and upstreams that have a healthy failover target.
+type Standbys = BTreeSet<(FlowEnd, FlowEnd)>;
+
+/// Returns the services that only upstreams with one of the `standbys` lead to.
+fn with_failover(links: &[Link], standbys: &Standbys) -> BTreeSet<FlowEnd> {
+    let mut services: BTreeSet<FlowEnd> = standbys.iter().map(|it| it.1.clone()).collect();
+    for link in links {
+        let pair = (end(&link.source), end(&link.destination));
+        if link.origin != Origin::Upstream || link.upstreams.len() > 1 || !standbys.contains(&pair)
+        {
+            services.remove(&pair.1);
+        }
+    }
+    services
+}
+
+/// Returns the calls for which the source's proxy gets no healthy endpoint, and the standbys.
+fn dead_ends(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    links: &[Link],
+) -> (Vec<Call>, Standbys) {
     let mut paths = StoredPaths::default();
     let mut standbys = BTreeSet::new();
     let mut failing = Vec::new();
@@ -223,7 +258,8 @@ fn dead_ends(reader: &Reader<'_>, leader: &dyn LeaderView, links: &[Link]) -> Ve
         let routed_to = Some(to.peer).filter(|it| !it.is_local() && !standbys.contains(&pair));
         Some(Call { routed_to, ..Call::predicted(pair.0, pair.1, finding) })
     };
-    failing.into_iter().filter_map(call).collect()
+    let calls = failing.into_iter().filter_map(call).collect();
+    (calls, standbys)
 }
 
 /// Returns the destinations that `source` has reached in the last hour.
@@ -284,4 +320,15 @@ fn lost_sidecars(leader: &dyn LeaderView, instances: &[CheckServiceNode]) -> Vec
         calls.extend(destinations.into_iter().map(call));
     }
     calls
+}
+
+#[test]
+fn service_has_a_failover_only_if_every_caller_does() {
+    let service =
+        |name: &str| ServiceRef::new("", &"default".into(), &"default".into(), &name.into());
+    let links = ["web", "job"].map(|it| Link::new(service(it), service("api"), Origin::Upstream));
+    let api = end(&service("api"));
+    let standbys = Standbys::from([(end(&service("web")), api.clone())]);
+    assert_eq!(with_failover(&links[..1], &standbys), BTreeSet::from([api]));
+    assert!(with_failover(&links, &standbys).is_empty());
 }

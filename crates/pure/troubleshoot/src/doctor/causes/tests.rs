@@ -472,3 +472,29 @@ fn frozen_proxy_needs_a_spare_to_which_its_callers_turn() {
         assert_eq!(status(Causes::new(&both, &support, Vec::new(), now)), expected, "{kind:?}");
     }
 }
+
+#[test]
+fn frozen_instances_with_a_failover_are_a_named_warning_until_calls_fail() {
+    let both = ["n1", "n2"].map(|node| proxy("api", node, ConfigState::Unresponsive));
+    let now = Timestamp::default();
+    for (has_failover, fails, expected) in [
+        (true, false, Status::Warning),
+        (true, true, Status::Broken),
+        (false, false, Status::Broken),
+    ] {
+        let usage = ProxyUsage {
+            inbound_only: both.iter().map(key_of).collect(),
+            with_failover: has_failover.then(|| end("api")).into_iter().collect(),
+            unresponsive: [(key_of(&both[1]), "10.0.0.2:21000".to_owned())].into(),
+            ..ProxyUsage::default()
+        };
+        let nodes = usage.redundant_nodes(&both, now);
+        let support = Support { usage, ..Support::default() };
+        let calls = Vec::from_iter(fails.then(|| failing("web", "api")));
+        let mesh = Causes::new(&both, &support, calls, now).into_findings(&BTreeSet::new());
+        assert!(mesh[0].evidence.concat().contains("10.0.0.2:21000"), "{mesh:?}");
+        let mut agents = ["n1", "n2"].map(|it| Finding::from(Code::ProxyFrozen).on_host(it));
+        crate::doctor::harm::settle_frozen(&mut agents, &mesh, &nodes);
+        assert_eq!([Status::of(&mesh), Status::of(&agents)], [expected; 2]);
+    }
+}

@@ -127,7 +127,7 @@ async fn test_liveness(agent: &Agent, proxy: &Arc<NodeService>) -> Option<Findin
         Finding::new(Code::ProxyFrozen, summary)
             .effect("The calls from and to its service hang.")
             .evidence(format!(
-                "It did not react within {TIMEOUT:?}, so it is frozen or overloaded."
+                "At {address}, it did not react within {TIMEOUT:?}, so it is frozen or overloaded."
             )),
     )
 }

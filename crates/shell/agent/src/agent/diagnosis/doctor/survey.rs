@@ -61,9 +61,9 @@ const TOO_SLOW: &str = "the test takes too long";
 pub(super) struct MeshSurvey {
     pub(super) findings: Vec<Finding>,
     pub(super) calls: Vec<FailingCall>,
-    /// The nodes whose proxies all have a spare.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) redundant_nodes: BTreeSet<String>,
+    /// The nodes whose proxies all have a spare or a failover target.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) redundant_nodes: BTreeMap<String, bool>,
 }
 
 impl MeshSurvey {
@@ -168,7 +168,7 @@ impl Survey<'_> {
             let (calls, peerings) = tokio::join!(self.diagnose_calls(), self.diagnose_peerings());
             let (mut causes, declared, mut gaps, redundant_nodes) = calls.unwrap_or_else(|error| {
                 let unchecked = MeshSurvey::unchecked(Status::Unknown, &error.to_string());
-                (Causes::default(), BTreeSet::new(), unchecked.findings, BTreeSet::new())
+                (Causes::default(), BTreeSet::new(), unchecked.findings, BTreeMap::new())
             });
             for fault in PeeringFault::merge(peerings.faulty) {
                 causes.add_peering(fault);
@@ -280,7 +280,7 @@ impl Survey<'_> {
             let mut calls = merge_calls(&traffic, predicted);
             let sees = |end: &FlowEnd| self.viewer.sees_service(end);
             let redundant_nodes =
-                if is_partial { BTreeSet::new() } else { usage.redundant_nodes(&proxies, now) };
+                if is_partial { BTreeMap::new() } else { usage.redundant_nodes(&proxies, now) };
             let support = Support { reporting_nodes: reporting_nodes(self.agent), usage };
             let other_calls =
                 calls.extract_if(.., |it| !self.viewer.sees_call(it.ends())).collect();
@@ -397,7 +397,7 @@ impl Survey<'_> {
     }
 }
 
-type Diagnosed = (Causes, BTreeSet<(FlowEnd, FlowEnd)>, Vec<Finding>, BTreeSet<String>);
+type Diagnosed = (Causes, BTreeSet<(FlowEnd, FlowEnd)>, Vec<Finding>, BTreeMap<String, bool>);
 
 fn reporting_nodes(agent: &Agent) -> BTreeSet<NodeName> {
     let members = agent.pool().members();
