@@ -133,7 +133,14 @@ pub(super) fn add_findings(
         }
         let is_current = seen.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
         let works = status == Status::Ok && seen.state == FlowState::Succeeding && is_current;
-        activity.working.extend((works && !is_outgoing).then(|| destination.service.clone()));
+        // An avoided endpoint is a warning even if every call succeeds.
+        let succeeds_elsewhere = status == Status::Warning
+            && is_current
+            && seen.is_about_endpoints()
+            && seen.latest.calls > 0
+            && seen.latest.failed() == 0;
+        let is_callable = works || succeeds_elsewhere;
+        activity.working.extend((is_callable && !is_outgoing).then(|| destination.service.clone()));
         // The calls to a local name may have gone to another of its targets.
         if works && destination.peer.matches(&peering.name) {
             activity.reached.insert(ServiceName::of(&destination.service.to_string()).folded());
@@ -176,23 +183,8 @@ pub(super) fn add_findings(
         failures.add_unidentified(input, &export, found);
     }
     let silent = input.overview.unreported(&involved);
-    let mut line = match (ages.len(), silent) {
-        (0, 0) => "No recent calls through the mesh.".to_owned(),
-        (0, _) => "No recent calls are reported.".to_owned(),
-        (active, _) => format!("Pairs of services with recent calls: {active}."),
-    };
-    if failures.count > MAX_FINDINGS {
-        line +=
-            &format!(" Only {MAX_FINDINGS} of the {} with failures are listed.", failures.count);
-    }
-    if silent > 0 {
-        line += &format!(" Proxies that do not report their calls: {silent}.");
-    }
-    if outgoing > MAX_INQUIRIES {
-        line += &format!(" The peer was asked about {MAX_INQUIRIES} of {outgoing} upstreams.");
-    }
     if !involved.is_empty() {
-        activity.line = Some(line);
+        activity.line = Some(summarize(ages.len(), failures.count, silent, outgoing));
         activity.caveat = match (ages.into_iter().min(), silent) {
             (None, 0) => Some("no recent calls"),
             (Some(age), 0) => (age > CURRENT_AGE).then_some("calls have paused"),
@@ -200,6 +192,25 @@ pub(super) fn add_findings(
         };
     }
     activity
+}
+
+/// `silent` is the number of proxies that do not report. The other arguments count pairs.
+fn summarize(active: usize, failing: usize, silent: usize, outgoing: usize) -> String {
+    let mut line = match (active, silent) {
+        (0, 0) => "No recent calls through the mesh.".to_owned(),
+        (0, _) => "No recent calls are reported.".to_owned(),
+        _ => format!("Pairs of services with recent calls: {active}."),
+    };
+    if failing > MAX_FINDINGS {
+        line += &format!(" Only {MAX_FINDINGS} of the {failing} with failures are listed.");
+    }
+    if silent > 0 {
+        line += &format!(" Proxies that do not report their calls: {silent}.");
+    }
+    if outgoing > MAX_INQUIRIES {
+        line += &format!(" The peer was asked about {MAX_INQUIRIES} of {outgoing} upstreams.");
+    }
+    line
 }
 
 /// Returns the first failing call across a peering that has no stream, with the cause that the

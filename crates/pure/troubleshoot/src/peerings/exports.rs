@@ -128,20 +128,32 @@ pub(super) fn add_findings(
     }
     survey.report_services(input, exports, found);
     survey.report_paths(found);
-    if let Some(finding @ Finding::ExportsUncallable { services, reason }) =
+    if let Some(Finding::ExportsUncallable { services, reason }) =
         &input.observed.unreachable_exports
     {
-        // A gateway may retry at another instance, so successful calls overrule a failed test.
-        let works = |name: &Str| working.iter().any(|it| it.to_string().eq_ignore_ascii_case(name));
-        let summary =
-            format!("{} cannot call {}", found.context.peer, pluralize(services.len(), "export"));
-        found.add(
-            finding.clone(),
-            !services.iter().all(works),
-            Report::new(summary).with_cause(services, reason),
-        );
+        let (finding, summary) =
+            failed_test(found.context.peer, services.clone(), reason.clone(), working);
+        let is_conclusive = matches!(finding, Finding::ExportsUncallable { .. });
+        found.add(finding, is_conclusive, Report::new(summary).with_cause(services, reason));
     }
     survey.report_setup(exports.len(), found);
+}
+
+/// Returns the finding and the summary for the exports that a gateway's test has not reached. Calls
+/// may take another gateway or instance, so successful ones overrule the test.
+fn failed_test(
+    peer: &str,
+    services: Vec<Str>,
+    reason: String,
+    working: &BTreeSet<QualifiedName>,
+) -> (Finding, String) {
+    let works = |name: &Str| working.iter().any(|it| it.to_string().eq_ignore_ascii_case(name));
+    let count = pluralize(services.len(), "export");
+    if services.iter().all(works) {
+        (Finding::CallsDegraded { services, reason }, format!("a path to {count} fails"))
+    } else {
+        (Finding::ExportsUncallable { services, reason }, format!("{peer} cannot call {count}"))
+    }
 }
 
 /// Returns `true` if a service of the peer may call `name`. With `only_own`, neither wildcard
@@ -361,4 +373,12 @@ impl Survey {
             );
         }
     }
+}
+
+#[test]
+fn export_with_successful_calls_is_not_uncallable() {
+    let working = BTreeSet::from([QualifiedName::in_default_namespace("api")]);
+    let test = |services| failed_test("east", services, String::new(), &working).0;
+    assert!(matches!(test(vec!["api".into()]), Finding::CallsDegraded { .. }));
+    assert!(matches!(test(vec!["api".into(), "db".into()]), Finding::ExportsUncallable { .. }));
 }
