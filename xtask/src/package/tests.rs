@@ -105,6 +105,24 @@ fn deb_uses_consul_paths_and_root_ownership() {
 }
 
 #[test]
+fn every_proxy_unit_reloads_and_restarts_promptly() {
+    let [(_, deb), ..] = build_sample_archives();
+    let (_, files) = unpack_deb(&deb);
+    for name in ["consul-proxy@", "consul-sidecar@", "consul-gateway"] {
+        let path = format!("usr/lib/systemd/system/{name}.service");
+        let unit = String::from_utf8(files[&path].3.clone().unwrap()).unwrap();
+        for line in [
+            "ExecReload=/usr/bin/consul connect reload -pid $MAINPID",
+            "KillMode=mixed",
+            "RestartSec=500ms",
+            "StartLimitIntervalSec=0",
+        ] {
+            assert!(unit.lines().any(|it| it == line), "{name}: {line}");
+        }
+    }
+}
+
+#[test]
 fn deb_replaces_consul_and_declares_dependencies() {
     let [(_, deb), ..] = build_sample_archives();
     let (control_files, files) = unpack_deb(&deb);
