@@ -18,7 +18,6 @@ mod proxy_ref;
 
 mod endpoints;
 mod keepalive;
-mod linked_services;
 
 mod builder;
 mod chain;

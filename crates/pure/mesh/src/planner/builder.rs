@@ -14,9 +14,12 @@ use model::{
     mesh::traffic::FlowEnd,
     peering::TrustBundle,
 };
-use state::{Reader, query::is_allowed};
+use state::{
+    Reader,
+    query::{LinkedServices, is_allowed},
+};
 
-use super::{keepalive, linked_services::LinkedServices, opaque};
+use super::{keepalive, opaque};
 use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},

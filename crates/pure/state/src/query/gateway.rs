@@ -1,7 +1,7 @@
 //! Queries for gateways and their linked services. A gateway's config entry links services by name
 //! or with the wildcard `*`.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, ConfigEntry, GatewayService, NodeService, Protocol, Scope, ServiceKind,
@@ -122,11 +122,6 @@ const SERVICE_KIND: &str = "service";
 const DESTINATION_KIND: &str = "destination";
 
 impl Reader<'_> {
-    /// Returns `true` if the config entry of a terminating gateway links the service, unfiltered.
-    pub fn has_terminating_gateway(&self, tenancy: &Tenancy, service: &ServiceName) -> bool {
-        !gateways_for(self, &ServiceKind::TerminatingGateway, tenancy, service).is_empty()
-    }
-
     /// Returns the imported instances that accept mesh connections, unfiltered. The only dependency
     /// is the peer's range of instances, which a change of health does not touch.
     pub fn imported_mesh_instances(&self, scope: &Scope) -> Vec<Arc<NodeService>> {
@@ -224,20 +219,41 @@ fn gateways_for(
 ) -> Vec<InstanceGroup> {
     let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
     let gateways = entries_in_partition(reader, &tenancy.partition, kind);
-    let routes_to_service = |entry: &&Arc<ConfigEntry>| {
-        gateway_service_ids(entry).iter().any(|named| {
-            named.tenancy == service.tenancy
-                && (named.name.matches_ascii(&service.name)
-                    || named.name.is_wildcard()
-                        && (matches_wildcard(reader, kind, &service)
-                            || is_external(reader, &service)))
-        })
-    };
-    let found = gateways.iter().filter(routes_to_service);
+    let found = gateways.iter().filter(|entry| {
+        gateway_service_ids(entry).iter().any(|named| covers(reader, kind, named, &service))
+    });
     let scope = Scope::local(&tenancy.partition);
     found
         .map(|entry| InstanceGroup::named(&scope, entry.tenancy().namespace(), entry.name()))
         .collect()
+}
+
+/// Returns `true` if `named`, from a gateway's entry, is `service` or a wildcard that matches it.
+fn covers(reader: &Reader<'_>, kind: &ServiceKind, named: &ServiceId, service: &ServiceId) -> bool {
+    named.tenancy == service.tenancy
+        && (named.name.matches_ascii(&service.name)
+            || named.name.is_wildcard()
+                && (matches_wildcard(reader, kind, service) || is_external(reader, service)))
+}
+
+/// Finds the services that terminating gateways link, regardless of ACLs. Valid for one [`Reader`].
+#[derive(Debug, Default)]
+pub struct LinkedServices {
+    /// Each partition is read once, on first use, because that visits all of its namespaces.
+    by_partition: RefCell<BTreeMap<Str, Vec<ServiceId>>>,
+}
+
+impl LinkedServices {
+    pub fn contains(&self, reader: &Reader<'_>, tenancy: &Tenancy, name: &ServiceName) -> bool {
+        let kind = &ServiceKind::TerminatingGateway;
+        let mut by_partition = self.by_partition.borrow_mut();
+        let listed = by_partition.entry(tenancy.partition.clone()).or_insert_with(|| {
+            let entries = entries_in_partition(reader, &tenancy.partition, kind);
+            entries.iter().flat_map(|entry| gateway_service_ids(entry)).collect()
+        });
+        let service = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+        listed.iter().any(|named| covers(reader, kind, named, &service))
+    }
 }
 
 /// Returns the entries of a kind in all namespaces of a partition.
