@@ -154,7 +154,8 @@ impl ClusterHealth {
     ) -> Option<Duration> {
         self.follow(list);
         let endpoint = self.endpoints.get_mut(address)?;
-        let is_idle = now >= self.used_at + WINDOW;
+        // The first call after a pause must not fail over because of an outdated ejection.
+        let is_idle = !self.policy.is_failover_member && now >= self.used_at + WINDOW;
         self.has_paused_probes |= is_idle;
         endpoint.is_probed = endpoint.needs_probe() && !is_idle && is_listed(list, address);
         endpoint.is_probed.then(|| self.policy.probe_timeout(&endpoint.dials))

@@ -24,6 +24,8 @@ pub struct Policy {
     pub(super) errors: Option<ErrorRule>,
     /// `true` if an endpoint may be a mesh gateway, whose connections can take different paths.
     pub is_imported: bool,
+    /// `true` if calls leave for another cluster while all endpoints are ejected.
+    pub is_failover_member: bool,
     configured_timeout: Option<Duration>,
 }
 
@@ -51,7 +53,7 @@ pub(super) struct ErrorRule {
 }
 
 impl Policy {
-    pub fn new(cluster: &Cluster) -> Self {
+    pub fn new(cluster: &Cluster, is_failover_member: bool) -> Self {
         let balancer = cluster.load_balancer.clone().unwrap_or_default();
         let balancing = match &*balancer.policy {
             "" => Balancing::LessBusy,
@@ -73,6 +75,7 @@ impl Policy {
             locality: cluster.preferred_locality.clone(),
             errors: (rule.is_configured || !is_spared).then_some(rule),
             is_imported,
+            is_failover_member,
             configured_timeout: cluster.is_timeout_configured.then_some(cluster.connect_timeout),
         }
     }

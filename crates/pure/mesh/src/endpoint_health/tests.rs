@@ -55,7 +55,7 @@ impl Fixture {
     fn new(weights: &[u16], configure: impl FnOnce(&mut Cluster)) -> Self {
         let mut cluster = Cluster::new("db".into(), Discovery::Failover(Vec::new()));
         configure(&mut cluster);
-        let mut health = ClusterHealth::new(Policy::new(&cluster));
+        let mut health = ClusterHealth::new(Policy::new(&cluster, false));
         let list = list(weights);
         for endpoint in list.iter() {
             health.record_dial(&endpoint.host_port(), DialEvent::Succeeded, ms(0), ms(5));

@@ -29,7 +29,6 @@ pub(crate) struct Health {
     pub(crate) state: Mutex<ClusterHealth>,
     pub(crate) policy: Policy,
     pub(crate) endpoints: Arc<EndpointsSlot>,
-    is_failover_member: bool,
     /// Set once the plan has no cluster with this health, which ends its probes and reports.
     pub(crate) is_removed: AtomicBool,
     /// The server name of the last caller whose TLS passed through, or empty. Probes send it too.
@@ -42,22 +41,15 @@ impl Health {
         endpoints: Arc<EndpointsSlot>,
         is_failover_member: bool,
     ) -> Arc<Self> {
-        let policy = Policy::new(config);
+        let policy = Policy::new(config, is_failover_member);
         let state = Mutex::new(ClusterHealth::new(policy.clone()));
         let (is_removed, passthrough_name) = Default::default();
-        Arc::new(Self {
-            state,
-            policy,
-            endpoints,
-            is_failover_member,
-            is_removed,
-            passthrough_name,
-        })
+        Arc::new(Self { state, policy, endpoints, is_removed, passthrough_name })
     }
 
     /// Returns `false` if every call goes to the same endpoint, whatever its health.
     pub(crate) fn has_alternatives(&self) -> bool {
-        self.is_failover_member || self.endpoints.get().endpoints.healthy_count() > 1
+        self.policy.is_failover_member || self.endpoints.get().endpoints.healthy_count() > 1
     }
 }
 

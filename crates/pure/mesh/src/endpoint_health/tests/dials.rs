@@ -164,6 +164,16 @@ fn probes_pause_without_calls_and_the_ejection_stays() {
 }
 
 #[test]
+fn idle_primary_is_probed_until_it_is_repaired() {
+    let mut it = Fixture::new(&[1], |_| {});
+    it.health.policy.is_failover_member = true;
+    it.dial(0, REFUSED, 1);
+    it.now += ms(3_600_000);
+    it.probe(0, Succeeded, 5);
+    assert_eq!((it.next_probe(0), it.used()), (None, vec![0]));
+}
+
+#[test]
 fn removed_endpoints_are_forgotten() {
     let mut it = Fixture::new(&[1; 100], |_| {});
     it.dial(1, REFUSED, 1);
