@@ -164,7 +164,7 @@ impl ClusterHealth {
     /// Returns `true` if a gateway should tell another proxy's probe that it forwards this cluster.
     pub fn accepts_probe(&mut self, list: &EndpointList, now: Duration) -> bool {
         self.record_use(list, now);
-        self.ejected_count() < list.healthy_count()
+        self.ejected_count(now) < list.healthy_count()
     }
 
     /// Counts a request until [`Self::end_request`]. Returns the time after which it is late.
@@ -227,7 +227,7 @@ impl ClusterHealth {
             return;
         };
         endpoint.consecutive_failures = 0;
-        let is_within_limit = (self.ejected_count() as u64 + 1) * 100
+        let is_within_limit = (self.ejected_count(now) as u64 + 1) * 100
             <= u64::from(rule.max_percent) * self.healthy_count as u64;
         if is_within_limit && random() % 100 < rule.enforcing_percent.into() {
             let delay = rule.ejection_time(0);
@@ -247,13 +247,13 @@ impl ClusterHealth {
 
     /// Lists the endpoints of `list` that are ejected although their health checks pass.
     /// Each count is 1 plus the number of failed trial calls.
-    pub fn ejected(&mut self, list: &EndpointList) -> Vec<FailedDial> {
+    pub fn ejected(&mut self, list: &EndpointList, now: Duration) -> Vec<FailedDial> {
         self.follow(list);
         let describe = |address: &HostPort| {
             let health = self.endpoints.get(address)?;
             let count = 1 + health.failed_trials();
             Some(FailedDial {
-                reason: health.ejection()?,
+                reason: health.current_ejection(now)?,
                 count,
                 endpoint: address.to_string().into(),
             })
@@ -261,8 +261,8 @@ impl ClusterHealth {
         self.avoided.iter().filter_map(describe).collect()
     }
 
-    fn ejected_count(&self) -> usize {
-        self.avoided.iter().filter_map(|it| self.endpoints.get(it)?.ejection()).count()
+    fn ejected_count(&self, now: Duration) -> usize {
+        self.avoided.iter().filter_map(|it| self.endpoints.get(it)?.current_ejection(now)).count()
     }
 }
 

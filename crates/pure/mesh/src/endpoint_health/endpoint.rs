@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::Reason;
+use model::mesh::traffic::{Reason, WINDOW};
 
 use super::{outcome::RequestOutcome, policy::Policy, round_trip::RoundTrip};
 
@@ -109,6 +109,13 @@ impl EndpointHealth {
             Reachability::Ejected { reason } => Some(reason),
             _ => self.trials.map(|it| it.reason),
         }
+    }
+
+    /// Like [`Self::ejection`], but `None` if a trial is overdue, because calls prefer a nearer
+    /// zone or target. Such an endpoint is eligible, and its last result is too old to count.
+    pub(super) fn current_ejection(&self, now: Duration) -> Option<Reason> {
+        let is_overdue = self.trials.is_some_and(|it| now >= it.next_at + WINDOW);
+        self.ejection().filter(|_| !(is_overdue && self.is_reachable()))
     }
 
     pub(super) fn failed_trials(&self) -> u64 {

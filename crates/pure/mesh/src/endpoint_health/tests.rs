@@ -102,6 +102,6 @@ impl Fixture {
     }
 
     fn ejected(&mut self) -> Vec<(Reason, u64)> {
-        self.health.ejected(&self.list).iter().map(|it| (it.reason, it.count)).collect()
+        self.health.ejected(&self.list, self.now).iter().map(|it| (it.reason, it.count)).collect()
     }
 }

@@ -61,7 +61,7 @@ impl Ejections for Health {
         }
         let endpoints = self.endpoints.get();
         let mut state = self.state.lock();
-        let ejected = state.ejected(&endpoints.endpoints);
+        let ejected = state.ejected(&endpoints.endpoints, now());
         state.avoids_any().then_some(ejected)
     }
 }

@@ -57,6 +57,16 @@ fn unavailable_instance_gets_only_trial_calls_until_one_succeeds() {
 }
 
 #[test]
+fn ejection_is_not_reported_while_its_trial_is_overdue() {
+    let mut it = Fixture::new(&[1, 1], |_| {});
+    it.run(5, [BAD, GOOD]);
+    it.now += ms(70_000);
+    assert_eq!(it.ejected(), []);
+    assert_eq!(it.run(5, [BAD, GOOD])[0], 1);
+    assert_eq!(it.ejected(), [(Reason::ErrorResponse, 2)]);
+}
+
+#[test]
 fn late_dial_is_not_raced_against_an_instance_whose_requests_fail() {
     let mut it = Fixture::new(&[1, 1], |_| {});
     it.run(5, [BAD, GOOD]);
