@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::{catalog::Locality, config_entry::PassiveHealthCheck};
 
 use super::{outcome::RequestOutcome, round_trip::RoundTrip};
-use crate::plan::{Cluster, UpstreamTls};
+use crate::plan::{Cluster, Transport, UpstreamTls};
 
 const MIN_FAILOVER_DELAY: Duration = Duration::from_secs(2);
 const MIN_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,6 +27,7 @@ pub struct Policy {
     /// `true` if calls leave for another cluster while all endpoints are ejected.
     pub is_failover_member: bool,
     configured_timeout: Option<Duration>,
+    min_probe_timeout: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +78,11 @@ impl Policy {
             is_imported,
             is_failover_member,
             configured_timeout: cluster.is_timeout_configured.then_some(cluster.connect_timeout),
+            // A forward proxy can take seconds for one `CONNECT` after many quick ones.
+            min_probe_timeout: match cluster.transport {
+                Transport::ForwardProxy => cluster.connect_timeout,
+                _ => MIN_PROBE_TIMEOUT,
+            },
         }
     }
 
@@ -93,7 +99,7 @@ impl Policy {
     }
 
     pub(super) fn probe_timeout(&self, dials: &RoundTrip) -> Duration {
-        self.configured_timeout.unwrap_or_else(|| MIN_PROBE_TIMEOUT.max(dials.bound * 8))
+        self.configured_timeout.unwrap_or_else(|| self.min_probe_timeout.max(dials.bound * 8))
     }
 }
 

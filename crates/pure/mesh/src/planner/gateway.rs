@@ -146,7 +146,9 @@ pub(super) fn cluster_over(
         cluster.connect_timeout
     };
     let timeout = opaque::positive_millis(&service.proxy.config, "connect_timeout_ms");
-    Cluster { connect_timeout: timeout.unwrap_or(default), transport, ..cluster }
+    let mut cluster = Cluster { connect_timeout: default, transport, ..cluster };
+    cluster.configure_timeout(timeout);
+    cluster
 }
 
 /// Parses a peer's `HOST:PORT`, where an IPv6 address may lack its brackets.

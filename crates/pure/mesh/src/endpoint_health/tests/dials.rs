@@ -1,6 +1,7 @@
 //! Late and failed dials, probes and failover.
 
 use super::*;
+use crate::plan::Transport;
 use DialEvent::{Abandoned, Failed, Late, Succeeded};
 
 const SILENT: DialEvent = Failed(Reason::ConnectTimeout);
@@ -59,6 +60,23 @@ fn slow_link_limit_or_own_fault_ejects_nothing() {
             assert_eq!(it.effects(), [Effect::StartProbes]);
         }
         assert!(it.health.dial_delay(&at(0)) > ms(probe_millis));
+    }
+}
+
+#[test]
+fn probe_gets_the_whole_connect_timeout_if_configured_or_through_a_forward_proxy() {
+    for (transport, timeout, expected) in [
+        (Transport::Direct, None, 5_000),
+        (Transport::Direct, Some(ms(30_000)), 30_000),
+        (Transport::ForwardProxy, None, 10_000),
+    ] {
+        let mut it = Fixture::new(&[1], |cluster| {
+            cluster.transport = transport;
+            cluster.connect_timeout = ms(10_000);
+            cluster.configure_timeout(timeout);
+        });
+        it.dial(0, Late, 250);
+        assert_eq!(it.next_probe(0), Some(ms(expected)));
     }
 }
 
