@@ -502,8 +502,8 @@ impl Lease {
         }
     }
 
-    /// Closes the HTTP/1 connections that have been idle since before this request, which has had
-    /// no response for `waited`. They cannot be pinged, and a firewall may have forgotten them all.
+    /// Closes the connections that have been idle since before this request, which has had no
+    /// response for `waited`. A firewall may have forgotten them all, and each would fail calls.
     pub(super) fn close_unverified(&self, waited: Duration) {
         let now = Instant::now();
         if self.is_reused
@@ -514,6 +514,9 @@ impl Lease {
         {
             connections.purged_at = Some(now);
             connections.http1.retain(|(_, since)| *since + waited > now);
+            connections
+                .http2
+                .retain(|(shared, since)| Arc::strong_count(shared) > 1 || *since + waited > now);
         }
     }
 

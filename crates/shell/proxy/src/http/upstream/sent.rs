@@ -87,7 +87,7 @@ impl<'r> SentRequest<'r> {
             Some(link) if lease.target.is_proxy() && !link.is_silent() => {
                 link.verify(self.reads, is_grpc(self.headers))
             }
-            link => {
+            _ => {
                 // A probe without TLS reaches the application, so it must be able to spare calls.
                 let cluster = &lease.target.cluster;
                 let has_alternatives =
@@ -97,10 +97,10 @@ impl<'r> SentRequest<'r> {
                         state.record_missing_response(to, *sent_at, now());
                     });
                 }
-                if link.is_none() {
-                    lease.close_unverified(now().saturating_sub(*sent_at));
-                }
             }
+        }
+        if lease.link().is_none_or(|link| link.reads() == self.reads) {
+            lease.close_unverified(now().saturating_sub(*sent_at));
         }
     }
 }
