@@ -45,13 +45,6 @@ pub fn observed(finding: &Finding) -> Status {
     if finding.code == Code::TrafficStale { Status::Warning } else { finding.status }
 }
 
-/// Returns the finding about a caller's deregistered sidecar. Stopping it completes a removal.
-pub fn deregistered_sidecar(summary: String, is_running: bool) -> Finding {
-    Finding::new(Code::ProxyDeregistered, summary)
-        .with_status(if is_running { Status::Unknown } else { Status::Warning })
-        .effect("No proxy reports those calls. They fail once it stops, or its endpoints change.")
-}
-
 /// Returns `true` if the pair's calls show that a predicted failure is taking place.
 pub fn confirms(pair: &PairTraffic) -> bool {
     pair.reason.is_some()

@@ -444,12 +444,6 @@ fn stream_that_is_down_does_not_change_the_code_of_a_failing_call() {
 }
 
 #[test]
-fn deregistered_sidecar_is_a_warning_once_it_has_stopped() {
-    let status = |runs| crate::doctor::harm::deregistered_sidecar(String::new(), runs).status;
-    assert_eq!([true, false].map(status), [Status::Unknown, Status::Warning]);
-}
-
-#[test]
 fn frozen_proxy_needs_a_spare_to_which_its_callers_turn() {
     let twin = || BTreeSet::from([("n2".into(), DEFAULT.into(), "gw-proxy".into())]);
     let none = ProxyUsage::default;

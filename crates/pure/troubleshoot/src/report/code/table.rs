@@ -47,7 +47,7 @@ macro_rules! table {
             ProxySilent "proxy.silent" Unknown | Warning, Calls/Warnings, "Its agent has missed three reports.", "Check that the agent reaches the leader, and that its token has `node:write`.";
             ProxyUnreported "proxy.unreported" Unknown | Warning, Calls/Warnings, "Its agent's token lacks `node:write`, or it has no agent and has not connected to a server.", "Only an agent on that node reports it, and its agent token needs `node:write`. After all servers have restarted, reports arrive within a minute.";
             ProxyUnverified "proxy.unverified" Unknown, Calls/Warnings, "The trace did not see the source's proxy respond.", "Make a call, or run `consul troubleshoot call` on the proxy's node.";
-            ProxyDeregistered "proxy.deregistered" Unknown | Warning, Calls/Warnings, "A sidecar was deregistered while its application made calls, which no proxy reports now.", "Register the sidecar again. If its removal is intended, stop it, and deregister its service or wait for 15 minutes.";
+            ProxyDeregistered "proxy.deregistered" Unknown, Calls/Warnings, "A sidecar was deregistered while its application made calls, which no proxy reports now.", "Register the sidecar again. If its removal is intended, stop it, and deregister its service or wait for 15 minutes.";
             ProxyMissing "proxy.missing" Broken | Warning, Calls/Warnings, "No sidecar or gateway is registered for the service.", "Register one, or correct the name.";
             ProxyUnreadable "proxy.unreadable" Unknown, Calls/Warnings, "ACLs may hide proxies or calls, or the agent could not confirm a configuration.", "Use a token with `service:read` on the services and proxies, and `node:read`.";
         }

@@ -19,7 +19,6 @@ use tokio::{
 };
 use troubleshoot::{
     call::{Vantage, listener, sidecar::public_address},
-    doctor::harm::deregistered_sidecar,
     report::{Code, Finding},
 };
 
@@ -97,8 +96,9 @@ fn deregistered(agent: &Agent) -> Vec<Finding> {
                 local.node().node,
                 service.name
             );
-            let is_running = agent.proxy_configs().has_deregistered_proxy(&service);
-            findings.push(deregistered_sidecar(summary, is_running));
+            findings.push(Finding::new(Code::ProxyDeregistered, summary).effect(
+                "No proxy reports those calls. They fail once it stops, or its endpoints change.",
+            ));
         }
     }
     findings
