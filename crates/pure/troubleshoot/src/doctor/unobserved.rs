@@ -59,9 +59,10 @@ impl Query for UnobservedQuery {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Unobserved {
         let tenancy = Tenancy::of_partition(&self.partition);
         let mut links = Links::read(reader, &tenancy, &self.datacenter, None).all;
-        // Only an intention shows the callers without upstreams, whose failover is unknown.
-        let undeclared = links.iter().filter(|it| it.origin == Origin::Intention);
-        let undeclared: BTreeSet<FlowEnd> = undeclared.map(|it| end(&it.destination)).collect();
+        // The failover is unknown for prepared queries, and for callers without upstreams.
+        let undeclared =
+            links.iter().filter(|it| it.origin == Origin::Intention || it.destination.is_query);
+        let undeclared: Vec<ServiceRef> = undeclared.map(|it| it.destination.clone()).collect();
         links.retain(|link| {
             let is_named = |it: &ServiceRef| !(it.is_hidden() || it.is_wildcard() || it.is_query);
             !matches!(link.origin, Origin::Intention | Origin::Export | Origin::Linked)
@@ -98,7 +99,9 @@ impl Query for UnobservedQuery {
         }
         let is_partial = reader.missing_permission(&catalog_permissions(&self.partition)).is_some();
         if !is_partial {
-            standbys.retain(|(from, to)| !silent.contains(from) && !undeclared.contains(to));
+            standbys.retain(|(from, to)| {
+                !silent.contains(from) && !undeclared.iter().any(|it| may_lead_to(it, to))
+            });
             usage.with_failover = with_failover(&links, &standbys);
             calls.extend(lost_gateways(leader, &orphans));
             calls.extend(lost_sidecars(leader, &instances));
@@ -215,6 +218,11 @@ fn represented(instance: &CheckServiceNode) -> Option<FlowEnd> {
 /// The sources and upstreams that have a healthy failover target.
 type Standbys = BTreeSet<(FlowEnd, FlowEnd)>;
 
+/// A wildcard counts for all namespaces, which can only keep a finding broken.
+fn may_lead_to(destination: &ServiceRef, service: &FlowEnd) -> bool {
+    destination.is_query || destination.is_wildcard() || end(destination) == *service
+}
+
 /// Returns the services that only upstreams with one of the `standbys` lead to.
 fn with_failover(links: &[Link], standbys: &Standbys) -> BTreeSet<FlowEnd> {
     let mut services: BTreeSet<FlowEnd> = standbys.iter().map(|it| it.1.clone()).collect();
@@ -223,6 +231,10 @@ fn with_failover(links: &[Link], standbys: &Standbys) -> BTreeSet<FlowEnd> {
         if link.origin != Origin::Upstream || link.upstreams.len() > 1 || !standbys.contains(&pair)
         {
             services.remove(&pair.1);
+        }
+        // The upstream's standby may belong to this route alone.
+        for upstream in link.upstreams.iter().filter(|_| matches!(link.origin, Origin::Routed(_))) {
+            services.remove(&end(upstream));
         }
     }
     services
@@ -329,6 +341,13 @@ fn service_has_a_failover_only_if_every_caller_does() {
     let links = ["web", "job"].map(|it| Link::new(service(it), service("api"), Origin::Upstream));
     let api = end(&service("api"));
     let standbys = Standbys::from([(end(&service("web")), api.clone())]);
-    assert_eq!(with_failover(&links[..1], &standbys), BTreeSet::from([api]));
+    assert_eq!(with_failover(&links[..1], &standbys), BTreeSet::from([api.clone()]));
     assert!(with_failover(&links, &standbys).is_empty());
+
+    let mut routed = Link::new(service("web"), service("admin"), Origin::Routed("api".into()));
+    routed.upstreams.extend([service("api")]);
+    assert!(with_failover(&[links[0].clone(), routed], &standbys).is_empty());
+    let query = ServiceRef { is_query: true, ..service("nearest") };
+    let destinations = [service("api"), service("*"), query, service("db")];
+    assert_eq!(destinations.map(|it| may_lead_to(&it, &api)), [true, true, true, false]);
 }
