@@ -399,6 +399,9 @@ async fn silence_with_another_explanation_does_not_fail_the_check() {
 
 #[tokio::test(start_paused = true)]
 async fn retired_process_reports_only_calls_and_removals() {
+    use mesh::traffic::{Batch, Report};
+    use model::mesh::traffic::{Direction, FlowKey};
+
     let board = empty_board();
     let _current = configured(&board, 1);
     let enforce = |stream, index| {
@@ -416,10 +419,14 @@ async fn retired_process_reports_only_calls_and_removals() {
     let mut retired = reconnect(&board, 2, "own");
     retired.ack_key = Some(2);
     retired.is_retired = true;
-    retired.observe(&Update { plan: Some(Arc::new(plan(&[]))), ..Update::default() });
+    let plan = Plan { destinations: Some(Default::default()), ..plan(&[]) };
+    retired.observe(&Update { plan: Some(Arc::new(plan)), ..Update::default() });
     retired.report(Delivery::Failed(Outcome::critical("broken".to_owned())));
     assert_eq!([enforce(2, 4), enforce(2, 6)], [Some(4), Some(5)]);
-    assert!(board.record_traffic(&ProxyKey::Local(id()), Some(2), Default::default()));
+    let key = FlowKey { direction: Direction::Outbound, source: None, destination: None };
+    let report = Report { batches: vec![Batch::new(key, false)], ..Report::default() };
+    assert!(board.record_traffic(&ProxyKey::Local(id()), Some(2), report));
+    assert!(board.records.lock().by_proxy[&ProxyKey::Local(id())].upstream_use.is_called());
     retired.end(&rejected());
     assert_eq!(board.get(&id()), before);
     drop(retired);

@@ -85,8 +85,9 @@ impl StatusBoard {
         let streams =
             records.by_proxy.get(proxy).map(|it| it.retired.values().chain(it.streams.values()));
         let stream = streams.and_then(|mut all| all.rfind(|it| it.ack_key == ack_key));
-        if let Some(plan) = stream.and_then(|it| it.plan.clone()) {
-            records.add_usage(proxy, &plan, &report.batches);
+        let plan = stream.and_then(|it| it.plan.clone());
+        if let Some(plan) = &plan {
+            records.add_usage(proxy, plan, &report.batches);
         }
         // Bytes on a pooled connection are a use too.
         let has_calls = report.batches.iter().any(|it| it.key.direction == Direction::Outbound);
@@ -103,6 +104,9 @@ impl StatusBoard {
                 upstream_use.resume(now);
             }
             upstream_use.observe(plan, has_calls, now);
+        } else if let Some(plan) = plan.filter(|_| has_calls) {
+            // After a reload, the application's connection pool stays on the retired process.
+            upstream_use.observe(&plan, true, now);
         }
         if report.is_truncated {
             calls.mark_truncated(now);
