@@ -40,8 +40,7 @@ pub(super) fn assert_no_ejection(pair: &Pair, body: impl FnOnce()) {
     for host in hosts {
         host.iptables("-A INPUT -i wan -j DROP");
     }
-    for host in hosts {
-        let outcome = poll::until(TIMEOUT, || ejections(host).pop().ok_or(()));
-        assert!(outcome.is_ok(), "{} has logged no ejection for a cut link", host.name);
-    }
+    // On a lossy link, the hub may close its tunnels before a probe times out, and eject nothing.
+    let outcome = poll::until(TIMEOUT, || ejections(&pair.site).pop().ok_or(()));
+    assert!(outcome.is_ok(), "the site has logged no ejection for a cut link");
 }
