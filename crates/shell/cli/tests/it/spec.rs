@@ -130,7 +130,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     // Proconsul omits Consul's `-since` flag, which runs an external program.
     ("debug", "C", "archive capture duration interval output"),
     // `doctor` exists only in Proconsul.
-    ("doctor", "C", "format all"),
+    ("doctor", "C", "format all strict"),
     ("status", "C", "format"),
     ("cluster status", "C", "format"),
     ("event", "C", "name node service tag"),
