@@ -284,7 +284,7 @@ async fn skip_to(connection: &mut TcpStream, kind: [u8; 2], stream: u32) {
 
 /// Returns enough small frames to use over half of a connection's budget for their overhead.
 fn small_frames(stream: u32) -> Vec<u8> {
-    frame(DATA, stream, &[7]).repeat(80_000)
+    frame(DATA, stream, &[7]).repeat(115_000)
 }
 
 #[tokio::test]
