@@ -142,7 +142,7 @@ fn verify_stopped_client_is_reported(setup: &QuickStart) {
 
 fn verify_trace(setup: &QuickStart) {
     let caller = setup.host("west-2");
-    caller.eventually("consul connect run web", "accepted a test connection from web");
+    caller.eventually("consul connect run web", "web can call peer:east/api");
     assert_eq!(caller.get(9100, "/").unwrap().status, 200);
     let trace = "consul troubleshoot call web peer:east/api";
     setup.host("west-1").eventually(trace, "web can call api at peer east");
