@@ -154,7 +154,7 @@ fn verify_denied_requests_are_not_ok(setup: &QuickStart) {
     setup.host("east-1").ok(&format!("echo '{entry}' | consul config write -"));
     let caller = setup.host("west-1");
     caller.start("consul connect run audit -upstream peer:east/api:9101").wait_ready();
-    caller.eventually("consul connect run audit", "UNKNOWN  peer:east/api accepts connections");
+    caller.eventually_exits("consul connect run audit", 1, "BROKEN   no intention allows audit");
     assert_eq!(caller.get(9101, "/").unwrap().status, 403);
 }
 
@@ -198,7 +198,8 @@ fn verify_repetition(setup: &mut QuickStart, commands: &[Step]) {
 fn verify_other_caller_is_refused(setup: &QuickStart) {
     let caller = setup.host("west-1");
     let job = caller.start("consul connect run billing -upstream peer:east/api:9100");
-    assert!(job.wait_ready().text().contains("peer:PEER/SOURCE"), "{}", job.output().text());
+    let remedy = "consul intention create -replace peer:west/default/billing default/default/api";
+    assert!(job.wait_ready().text().contains(remedy), "{}", job.output().text());
     poll::until(TIMEOUT, || caller.connect([127, 0, 0, 1].into(), 9100)).unwrap();
     assert!(caller.get(9100, "/").is_err());
     // The missing intention was the only obstacle.
