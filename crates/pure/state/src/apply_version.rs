@@ -7,7 +7,7 @@ use model::{ConfigEntry, mesh::config_graph::RouteVerdict};
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 10;
+pub const APPLY_VERSION: u32 = 11;
 
 /// First version in which imported services are patched, within configurable quotas.
 pub const IMPORT_PATCHES_VERSION: u32 = 8;

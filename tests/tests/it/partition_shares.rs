@@ -1,0 +1,1 @@
+//! Partitions share what is bounded for the whole cluster.

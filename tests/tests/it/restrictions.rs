@@ -1,0 +1,1 @@
+//! A restricted party cannot end its own restriction.

@@ -1,0 +1,1 @@
+//! Recovery from a log entry that stops every server.

@@ -1,0 +1,1 @@
+//! Servers with little memory survive the costliest writes.

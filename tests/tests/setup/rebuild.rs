@@ -1,0 +1,1 @@
+//! A cluster that is rebuilt from a backup after the loss of all servers.
