@@ -184,6 +184,7 @@ impl Machine {
             data_dir: Some(data_dir),
             max_value_bytes: 512 << 10,
             kv_max_value_size: 512 << 10,
+            max_write_cost: Some(32 << 20),
             session_ttl_min: sessions::TTL,
             denies_calls_by_default: false,
             cluster_id: Some(peering::cluster_id(id.cluster)),

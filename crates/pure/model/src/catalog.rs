@@ -20,6 +20,7 @@ pub mod selectors;
 mod service;
 mod service_name;
 pub mod stale_health;
+mod tags;
 mod view;
 mod virtual_address;
 
@@ -41,6 +42,7 @@ pub use registration::{Deregistration, Registration, RegistrationError};
 pub use reserved_check::ReservedCheckId;
 pub use service::{NodeService, ServiceAddress, ServiceKind, VIRTUAL_IP_TAG, Weights};
 pub use service_name::CompoundServiceName;
+pub use tags::Tags;
 pub use view::{CheckServiceNode, ServiceNode};
 pub use virtual_address::{PeeredName, VirtualAddress, VirtualAddressError};
 

@@ -41,6 +41,7 @@ pub mod cluster_time;
 pub mod comparison;
 pub mod elapsed;
 pub mod error_phrase;
+pub mod json_size;
 pub mod name;
 pub mod partitions;
 pub mod release;

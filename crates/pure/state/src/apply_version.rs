@@ -51,6 +51,9 @@ pub(crate) const PEERING_HISTORY_VERSION: u32 = 10;
 /// namespace rules, and a new namespace gets the policy `namespace-management`.
 pub(crate) const PARTITION_ACLS_VERSION: u32 = 10;
 
+/// First version whose snapshots omit a service's large name and tags from its checks.
+pub(crate) const SHARED_TAGS_VERSION: u32 = 11;
+
 /// First version with the record of changes.
 pub(crate) const CHANGES_VERSION: u32 = 10;
 

@@ -3,7 +3,11 @@
 //! The index is derived from the `config` table and is not stored. It tracks which version of the
 //! table it describes, so writing the table directly only causes a rebuild.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use imbl::OrdMap;
 use model::{
@@ -108,9 +112,9 @@ impl fmt::Debug for ConfigIndex {
 }
 
 fn entry_groups(entry: &ConfigEntry) -> Vec<Key> {
-    let links = linked_services(entry)
-        .into_iter()
-        .map(|service| reference_group_key(entry.kind(), &service));
+    // Many routes can lead to one service, and each key copies its name.
+    let services: BTreeSet<ServiceId> = linked_services(entry).into_iter().collect();
+    let links = services.iter().map(|service| reference_group_key(entry.kind(), service));
     links.chain([Key::of(&[entry.kind()])]).collect()
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use imbl::OrdMap;
 use model::{
     HealthCheck, Node, NodeService, Scope, Str,
-    catalog::{Locality, VIRTUAL_IP_TAG},
+    catalog::{Locality, Tags, VIRTUAL_IP_TAG},
     import_quota::ImportUsage,
 };
 
@@ -173,8 +173,8 @@ pub(crate) fn check_charge(check: &HealthCheck, key: &Key, copied: usize) -> Imp
 }
 
 /// Returns the size of the fields that the store copies from a service into each of its checks.
-pub(crate) fn copied_bytes(name: &str, tags: &[Str]) -> usize {
-    name.len() + list_bytes(tags)
+pub(crate) fn copied_bytes(name: &str, tags: &Tags) -> usize {
+    name.len() + ITEM_BYTES * tags.len() + tags.text_bytes()
 }
 
 fn is_aggregate(check: &HealthCheck) -> bool {

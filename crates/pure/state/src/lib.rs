@@ -9,7 +9,8 @@
 //! A [`Command`] is wrapped in an [`Envelope`], committed to the log and passed to
 //! [`Store::apply`], which returns a [`Reply`] and the [`Touched`] rows. A rejected command leaves
 //! the tables unchanged. Retries are deduplicated by [`RequestId`].
-//! A command from a client must pass [`validation`] before it is proposed.
+//! A command from a client must pass [`validation`] before it is proposed, and its [`cost`] is
+//! bounded.
 //!
 //! # Reads
 //!
@@ -61,8 +62,10 @@ pub mod peer_groups;
 
 mod apply;
 mod backfill;
+pub mod cost;
 pub mod digest;
 mod import_quota;
+mod service_copies;
 mod snapshot;
 
 pub mod consul_snapshot;
@@ -122,6 +125,7 @@ pub use keys::session_key;
 pub use migration_state::{FreezeStep, Frozen};
 pub use permissions::TxnVisibility;
 pub use restored::{ArchiveError, Restored, pack_for_log};
+pub use service_copies::limit_encoding;
 pub use service_query::ServiceQuery;
 pub use snapshot::SnapshotError;
 pub use source::ArchiveSource;

@@ -1,5 +1,5 @@
 //! Serializes the store as msgpack with field names, with each table as a list of rows in key
-//! order. Rows are streamed, so writing a snapshot needs no memory beyond the store itself.
+//! order. Rows are streamed, so writing a snapshot needs little memory beyond the store itself.
 
 mod rows;
 
@@ -15,6 +15,7 @@ use crate::{
     key_map::KeyMap,
     msgpack,
     reply_cache::CachedReply,
+    service_copies,
     table::{Row, Table},
     tables::tables,
 };
@@ -85,6 +86,7 @@ macro_rules! document {
             store: &Store,
             visit: &mut dyn FnMut(&str, &TableEncoder<'_>) -> io::Result<()>,
         ) -> io::Result<()> {
+            let store = &service_copies::omit(store);
             $(
                 let table = TableSnapshot::from(&store.$table);
                 visit(stringify!($table), &|to| msgpack::write_to(to, &table))?;
@@ -94,6 +96,7 @@ macro_rules! document {
 
         impl Document {
             fn of(store: &Store) -> Self {
+                let store = &service_copies::omit(store);
                 Self {
                     format: FORMAT,
                     index: store.index,
@@ -126,6 +129,7 @@ macro_rules! document {
                     feed: Histories::starting_at(self.index),
                 };
                 store.replies.evicted_index = self.evicted_reply.unwrap_or_default();
+                service_copies::restore(&mut store);
                 crate::backfill::fill_derived_indexes(&mut store);
                 store
             }

@@ -21,7 +21,7 @@ use model::{
 };
 use serde::Serialize;
 
-use crate::{AclCommand, Command, msgpack};
+use crate::{AclCommand, Command, msgpack, service_copies};
 
 /// Maximum number of peerings whose tunnels one mesh gateway holds.
 const MAX_SITES: usize = 10_000;
@@ -39,15 +39,18 @@ pub enum ValidationError {
 }
 
 impl Command {
-    /// Validates a command that a client submitted, and normalizes its config entry, if any.
-    /// Repeating the call changes nothing.
+    /// Validates a command that a client submitted, normalizes its config entry, if any, and drops
+    /// large data that the store would overwrite. Repeating the call changes nothing.
     ///
     /// `max_value_size` is the servers' limit for a KV value in bytes, if the caller knows it.
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     #[allow(clippy::match_same_arms, reason = "each group has its own reason to have no rule")]
     pub fn validate(&mut self, max_value_size: Option<usize>) -> Result<(), ValidationError> {
         match self {
-            Self::Register(registration) => validate_registration(registration),
+            Self::Register(registration) => {
+                service_copies::omit_from_registration(registration);
+                validate_registration(registration)
+            }
             Self::Deregister(deregistration) => {
                 require_local(&deregistration.scope)?;
                 require_field("node", &deregistration.node)

@@ -7,9 +7,9 @@ use std::{
 };
 
 use model::{
-    HealthCheck, Indexed, Node, NodeService, Scope, Str,
+    HealthCheck, Indexed, Node, NodeService, Scope,
     agent::ScopedId,
-    catalog::{Deregistration, Registration, SERF_HEALTH},
+    catalog::{Deregistration, Registration, SERF_HEALTH, Tags},
     tenancy::{DEFAULT, default_name},
 };
 use state::Command;
@@ -40,7 +40,7 @@ pub struct Plan {
     /// The remaining commands. They can be applied in any order after the node update.
     pub commands: Vec<Command>,
     /// Tags that were changed in the catalog on instances with `EnableTagOverride`.
-    pub adopted_tags: Vec<(ScopedId, Vec<Str>)>,
+    pub adopted_tags: Vec<(ScopedId, Tags)>,
 }
 
 /// Namespace and lowercased ID. IDs are unique per node and namespace, and the catalog compares
@@ -184,7 +184,7 @@ impl<'a> Diff<'a> {
     }
 
     /// Returns the catalog's tags for instances with `enable_tag_override`.
-    fn overridden_tags(&mut self) -> BTreeMap<CatalogKey<'a>, Vec<Str>> {
+    fn overridden_tags(&mut self) -> BTreeMap<CatalogKey<'a>, Tags> {
         let mut tags = BTreeMap::new();
         let desired = self.desired;
         for service in

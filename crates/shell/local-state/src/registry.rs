@@ -13,7 +13,7 @@ use checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
 use model::{
     CheckStatus, HealthCheck, NodeName, NodeService, Secret, StoredStatus, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
-    catalog::{ExposePath, SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
+    catalog::{ExposePath, SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX, Tags},
     mesh::central_config::CachedEntries,
 };
 use tokio::{sync::watch, time::Instant};
@@ -246,7 +246,7 @@ impl Registry {
 
     /// Adopts the catalog's tags for an instance with `EnableTagOverride`, unless it was
     /// re-registered since the catalog was read.
-    pub(crate) fn adopt_tags(&mut self, id: &ScopedId, tags: Vec<Str>) {
+    pub(crate) fn adopt_tags(&mut self, id: &ScopedId, tags: Tags) {
         if self.tag_overrides.is_pending(id) {
             return;
         }

@@ -10,7 +10,7 @@ use std::{
     path::Path,
 };
 
-use model::{NodeService, Str, agent::ScopedId};
+use model::{NodeService, Str, agent::ScopedId, catalog::Tags};
 
 use crate::registry_files::replace_file;
 
@@ -18,16 +18,16 @@ use crate::registry_files::replace_file;
 const TAGS_FILE: &str = "registered-tags.json";
 
 /// An entry in the tags file: namespace, service ID and tags.
-type Record = (Str, Str, Vec<Str>);
+type Record = (Str, Str, Tags);
 
 /// Tag sync state of all instances with `EnableTagOverride`.
 #[derive(Debug, Default)]
 pub(crate) struct TagOverrides {
     /// Tags from the last registration written to the catalog.
-    written: BTreeMap<ScopedId, Vec<Str>>,
+    written: BTreeMap<ScopedId, Tags>,
     /// Registrations that have not reached the catalog yet, each with its registry version and
     /// tags.
-    pending: BTreeMap<ScopedId, (u64, Vec<Str>)>,
+    pending: BTreeMap<ScopedId, (u64, Tags)>,
     /// `true` if `written` differs from the file.
     is_dirty: bool,
 }

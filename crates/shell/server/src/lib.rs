@@ -67,6 +67,7 @@ mod node_dials;
 mod options;
 mod replica;
 mod tasks;
+mod write_cost;
 
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,

@@ -58,6 +58,8 @@ pub struct ServerOptions {
     pub max_value_bytes: usize,
     /// `limits.kv_max_value_size`, in bytes. Applies to writes from other agents.
     pub kv_max_value_size: usize,
+    /// `limits.max_write_cost`, in bytes. `None` admits every write.
+    pub max_write_cost: Option<usize>,
     /// `session_ttl_min`: the minimum TTL of a session.
     pub session_ttl_min: Duration,
     /// Cluster UUID, if configured by the operator.

@@ -94,7 +94,9 @@ impl SessionManager {
         let id = uuid_from_request(request);
         let session = Session { id: id.clone(), ..params };
         let key = session_key(&session.tenancy(), &id);
-        self.replica.commit(request, Command::SessionCreate(session.clone())).await?;
+        let command = Command::SessionCreate(session.clone());
+        crate::write_cost::check(&self.replica, &command)?;
+        self.replica.commit(request, command).await?;
         self.timers.renew(&key, &session, rt::now());
         Ok(id)
     }

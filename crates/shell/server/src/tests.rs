@@ -39,6 +39,7 @@ pub(crate) fn options(data_dir: Option<&Path>) -> ServerOptions {
         container_addresses: Vec::new(),
         max_value_bytes: 0,
         kv_max_value_size: 512 << 10,
+        max_write_cost: Some(32 << 20),
         session_ttl_min: Duration::from_secs(10),
         data_dir: data_dir.map(Path::to_owned),
         cluster_id: None,

@@ -28,6 +28,8 @@ pub struct Limits {
     /// `limits.txn_max_req_len`: maximum size of a transaction request, in bytes; at least
     /// `kv_max_value_size` and at most 32 MiB.
     pub txn_max_req_len: u64,
+    /// `limits.max_write_cost`: maximum memory for one write, in bytes; 32 MiB by default.
+    pub max_write_cost: Option<usize>,
     /// `http_config.max_header_bytes`.
     pub http_max_header_bytes: u32,
     /// `session_ttl_min`: minimum TTL of a session; 10 s by default.
@@ -88,6 +90,8 @@ impl Limits {
                 _ => DEFAULT_HEADER_BYTES,
             },
             txn_max_req_len: kv_max_value_size.max(size("limits.txn_max_req_len")?),
+            max_write_cost: Some(non_negative_int::<usize>(settings, "limits.max_write_cost")?)
+                .filter(|limit| *limit > 0),
             session_ttl_min: Some(duration(settings, "session_ttl_min")?)
                 .filter(|ttl| !ttl.is_zero())
                 .unwrap_or(DEFAULT_SESSION_TTL_MIN),

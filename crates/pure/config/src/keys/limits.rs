@@ -18,6 +18,13 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("524288"),
     key(
+        "limits.max_write_cost",
+        Int,
+        "Maximum memory that one write may need on a server, in bytes; 0 means unlimited. The \
+         leader's value applies.",
+    )
+    .default("33554432"),
+    key(
         "limits.http_max_conns_per_client",
         Int,
         "Maximum concurrent HTTP and HTTPS connections per client IP address; 0 means \

@@ -108,7 +108,7 @@ impl AgentService {
             kind: row.kind.clone(),
             id: row.id.clone(),
             service: row.service.clone(),
-            tags: row.tags.clone(),
+            tags: row.tags.to_vec(),
             meta: BTreeMap::clone(&row.meta),
             port: row.port,
             ports: row.ports.clone(),

@@ -26,7 +26,7 @@ impl ServiceDefinition {
     pub fn instance(&self) -> NodeService {
         let mut row = NodeService::new(self.instance_id().clone(), self.name.clone());
         row.kind = self.kind.clone();
-        row.tags = self.tags.clone();
+        row.tags = self.tags.clone().into();
         row.address = self.address.clone();
         row.tagged_addresses = self.tagged_addresses.clone();
         row.meta = self.meta.clone();

@@ -77,7 +77,7 @@ pub struct AgentCheck {
     #[serde(rename = "ServiceID")]
     pub service_id: Str,
     pub service_name: ServiceName,
-    pub service_tags: Option<Vec<Str>>,
+    pub service_tags: Option<crate::catalog::Tags>,
     #[serde(rename = "Type")]
     pub kind: Str,
     pub exposed_port: u16,

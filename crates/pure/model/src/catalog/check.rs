@@ -5,7 +5,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::encoding_hints::{EncodingHints, hide_hints_from_json};
+use super::{
+    Tags,
+    encoding_hints::{EncodingHints, hide_hints_from_json},
+};
 use crate::{NodeName, PeerName, ServiceName, Str, shape, string_enum::string_enum};
 
 /// ID of the check that reports whether a node's agent is alive.
@@ -126,7 +129,7 @@ pub struct HealthCheck {
     #[serde(default)]
     pub service_name: ServiceName,
     #[serde(default, deserialize_with = "shape::null_is_default")]
-    pub service_tags: Vec<Str>,
+    pub service_tags: Tags,
     /// Check type, such as `http`, `ttl` or `tcp`.
     #[serde(rename = "Type", default)]
     pub kind: Str,
@@ -180,7 +183,7 @@ impl HealthCheck {
             output: "".into(),
             service_id: "".into(),
             service_name: "".into(),
-            service_tags: Vec::new(),
+            service_tags: Tags::default(),
             kind: "".into(),
             interval: "".into(),
             timeout: "".into(),

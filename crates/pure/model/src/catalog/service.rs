@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
 
 use super::{
-    Locality,
+    Locality, Tags,
     encoding_hints::{EncodingHints, hide_hints_from_json},
     ports::{ServicePort, port_or_default},
     proxy::{Connect, ConnectProxy},
@@ -96,7 +96,7 @@ pub struct NodeService {
     #[serde(default)]
     pub service: ServiceName,
     #[serde(default, deserialize_with = "shape::null_is_default")]
-    pub tags: Vec<Str>,
+    pub tags: Tags,
     /// Address of the instance. If empty, clients use the node's address.
     #[serde(default)]
     pub address: Str,
@@ -186,7 +186,7 @@ impl NodeService {
             kind: ServiceKind::Typical,
             id,
             service,
-            tags: Vec::new(),
+            tags: Tags::default(),
             address: "".into(),
             tagged_addresses: BTreeMap::new(),
             meta: Nullable::default(),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CheckStatus, Connect, ConnectProxy, EncodingHints, HealthCheck, Locality, Node, NodeService,
-    ServiceAddress, ServicePort, Weights,
+    ServiceAddress, ServicePort, Tags, Weights,
 };
 use crate::{NodeName, Nullable, PeerName, ServiceKind, ServiceName, Str, shape};
 
@@ -79,7 +79,7 @@ pub struct ServiceNode {
     #[serde(rename = "ServiceID")]
     pub service_id: Str,
     pub service_name: ServiceName,
-    pub service_tags: Vec<Str>,
+    pub service_tags: Tags,
     pub service_address: Str,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub service_tagged_addresses: BTreeMap<Str, ServiceAddress>,

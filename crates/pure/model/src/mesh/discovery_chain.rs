@@ -33,7 +33,7 @@ pub use overrides::Overrides;
 pub(crate) use reach::resolver_services;
 pub use reach::resolvers_from;
 pub(crate) use request::compile_for_validation;
-pub use request::{ChainError, ChainRequest};
+pub use request::{ChainError, ChainRequest, chain_size};
 pub use service_id::ServiceId;
 pub(crate) use step::{router_services, splitter_services};
 

@@ -163,7 +163,7 @@ fn gateway(node: &str, id: &str) -> CheckServiceNode {
     let mut service = NodeService::new(id.into(), "mesh-gateway".into());
     service.kind = "mesh-gateway".into();
     service.port = 8443;
-    service.tags = vec!["x".into()];
+    service.tags = ["x".into()].into();
     service.meta.insert("k".into(), "v".into());
     service
         .tagged_addresses

@@ -73,7 +73,7 @@ mod tests {
 
     fn instance(number: u32, bytes: usize) -> CheckServiceNode {
         let mut service = NodeService::new("Web".into(), "web".into());
-        service.tags = vec!["x".repeat(bytes).into()];
+        service.tags = ["x".repeat(bytes).into()].into();
         let node = Node {
             id: "".into(),
             node: format!("Node-{number}").into(),

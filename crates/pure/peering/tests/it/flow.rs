@@ -47,7 +47,7 @@ fn encoded_size(responses: &[Response]) -> usize {
 /// Exports a service with a payload of about `bytes` bytes.
 fn export_large(catalog: &mut FakeCatalog, service: &str, bytes: usize) {
     let mut row = NodeService::new(service.into(), service.into());
-    row.tags = vec!["x".repeat(bytes).into()];
+    row.tags = ["x".repeat(bytes).into()].into();
     let row = catalog.build_instance("node", row, &[]);
     catalog.instances.insert(service.into(), vec![row]);
     catalog.exported.insert(service.into());

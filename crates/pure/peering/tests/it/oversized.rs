@@ -31,7 +31,7 @@ fn reports_oversized_service_to_importer_until_it_fits() {
     let small = sim.acceptor.catalog.instances["huge"].clone();
     sim.change_acceptor_exports(|catalog| {
         let mut row = NodeService::new("huge".into(), "huge".into());
-        row.tags = vec!["x".repeat(9 << 20).into()];
+        row.tags = ["x".repeat(9 << 20).into()].into();
         let row = catalog.build_instance("node", row, &[]);
         catalog.instances.insert("huge".into(), vec![row]);
         services_change(false, &["huge"])

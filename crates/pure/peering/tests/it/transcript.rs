@@ -366,7 +366,7 @@ fn gateway_from_proxy(catalog: &FakeCatalog, proxy: &CheckServiceNode) -> CheckS
     gateway.kind = "mesh-gateway".into();
     gateway.port = proxy.service.port;
     gateway.tagged_addresses = proxy.service.tagged_addresses.clone();
-    gateway.tags = vec!["not exported".into()];
+    gateway.tags = ["not exported".into()].into();
     gateway.meta.insert("not".into(), "exported".into());
     let checks = [("serfHealth", "passing"), ("service:mesh-gateway", "passing")];
     let mut row = catalog.build_instance(&proxy.node.node, gateway, &checks);

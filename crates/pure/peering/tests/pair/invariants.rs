@@ -215,7 +215,7 @@ fn exported_rows(side: &Side, names: &[QualifiedName]) -> Rows {
         service.service = format!("{name}-sidecar-proxy").into();
         service.id = format!("{name}-sidecar-proxy-instance-{index}").into();
         service.namespace = namespace;
-        service.tags = Vec::new();
+        service.tags = Default::default();
         service.meta = BTreeMap::new().into();
         service.proxy.destination_service_name = name.clone();
         service.proxy.destination_service_id = format!("{name}-instance-{index}").into();

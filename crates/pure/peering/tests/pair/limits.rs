@@ -116,7 +116,7 @@ fn recovers_from_one_minute_stall_without_redial() {
 
 fn service(number: u64, bytes: usize) -> Command {
     let mut service = NodeService::new("only".into(), format!("service-{number:03}").into());
-    service.tags = vec!["x".repeat(bytes).into()];
+    service.tags = ["x".repeat(bytes).into()].into();
     let node =
         json!({"Node": format!("node-{number}"), "Address": "10.0.0.1", "Datacenter": "east"});
     let node: Node = serde_json::from_value(node).expect("a node");

@@ -73,7 +73,7 @@ fn deploy(sim: &mut Simulation, name: &str, count: u64, port: u16, tag_bytes: us
         let command = if number < count {
             let mut service = NodeService::new(name.into(), name.into());
             service.port = port;
-            service.tags = vec!["x".repeat(tag_bytes).into()];
+            service.tags = ["x".repeat(tag_bytes).into()].into();
             let node = json!({"Node": node, "Address": "10.0.0.1", "Datacenter": "east"});
             Command::Register(Registration {
                 scope,

@@ -223,7 +223,7 @@ fn random_service_registration(rng: &mut SplitMix64, partition: &str, datacenter
     if rng.one_in(3) {
         // Services above 1 KiB travel as deltas, and those above 16 KiB are compared by ranges.
         let repeats = if service.connect.native { 4_200 } else { 300 };
-        service.tags = vec!["blue".repeat(repeats).into()];
+        service.tags = ["blue".repeat(repeats).into()].into();
     }
     let mut checks = Vec::new();
     for number in 1..=rng.below(3) {

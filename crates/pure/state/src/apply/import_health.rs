@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use model::{CheckServiceNode, CheckStatus, HealthCheck, Node, NodeService};
+use model::{CheckServiceNode, CheckStatus, HealthCheck, Node, NodeService, catalog::Tags};
 
 use super::import_instance::ImportedInstance;
 use crate::{
@@ -90,6 +90,7 @@ fn with_status_of(
     let stored = store.checks.get(&instance.check_key(check))?;
     let status = check.status.or_critical().as_str().into();
     // The store copies the tags from the service, so the log need not repeat them.
-    let updated = HealthCheck { status, service_tags: Vec::new(), ..HealthCheck::clone(stored) };
+    let updated =
+        HealthCheck { status, service_tags: Tags::default(), ..HealthCheck::clone(stored) };
     (stored.service_id == check.service_id).then(|| Arc::new(updated))
 }

@@ -401,7 +401,7 @@ fn enforces_per_peer_import_budget() {
     let large_import = |name: &str, bytes: usize| {
         let mut row = instance("n", name, name, "passing");
         let mut service = NodeService::clone(&row.service);
-        service.tags = vec!["x".repeat(bytes).into()];
+        service.tags = ["x".repeat(bytes).into()].into();
         row.service = Arc::new(service);
         import("id-1", epoch, name, vec![row])
     };

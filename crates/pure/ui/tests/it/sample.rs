@@ -199,7 +199,7 @@ impl SampleCluster {
         }))
         .unwrap();
         let mut service = NodeService::new(format!("{name}-1").into(), name.into());
-        service.tags = vec!["v12".into(), "core".into()];
+        service.tags = ["v12".into(), "core".into()].into();
         service.port = 8080;
         let mut check = HealthCheck::new(node.node.clone(), format!("{name}:http").into());
         check.service_id = service.id.clone();

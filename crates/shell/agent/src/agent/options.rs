@@ -36,6 +36,7 @@ pub(super) fn server_options(
         peering_listeners: peering_listeners(config),
         container_addresses: container_addresses(),
         kv_max_value_size: usize::try_from(config.limits.kv_max_value_size).unwrap_or(usize::MAX),
+        max_write_cost: config.limits.max_write_cost,
         max_value_bytes: usize::try_from(config.limits.txn_max_req_len).unwrap_or(usize::MAX),
         session_ttl_min: config.limits.session_ttl_min,
         data_dir: config.state_dir().map(Path::to_owned),

@@ -2,7 +2,11 @@
 
 use config::{AgentArgs, AgentConfig, ConfigError, FileDefinitions, Format};
 use connector::forward::ProxySettings;
-use model::{Timestamp, peering::PeeringEnabled};
+use model::{
+    Node, Scope, Timestamp, agent::ServiceDefinition, catalog::Registration,
+    peering::PeeringEnabled,
+};
+use state::{Command, Store, cost};
 use tls_files::{CertificateUses, TlsFiles};
 
 use crate::config_files::{self, ConfigFile};
@@ -63,9 +67,11 @@ impl Subcommand for Validate {
         let (agent, new_warnings) =
             AgentConfig::build(settings, &config::Environment::example()).context(context)?;
         warnings.extend(new_warnings);
-        warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
+        let definitions = FileDefinitions::read(&agent).context(context)?;
+        warnings.extend(definitions.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
         let mut warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+        warnings.extend(costly_services(&agent, &definitions.services));
         let problems = match TlsFiles::read(&agent) {
             // An unreadable file is only a warning, because the configuration may be validated on
             // another machine, or by another user.
@@ -111,6 +117,30 @@ impl Subcommand for Validate {
             report.notice(NO_ROLE_NOTICE)
         })
     }
+}
+
+/// Names the services that a leader with this agent's `limits.max_write_cost` would not register.
+fn costly_services(agent: &AgentConfig, services: &[ServiceDefinition]) -> Vec<String> {
+    let Some(limit) = agent.limits.max_write_cost else { return Vec::new() };
+    let node = serde_json::from_value::<Node>(serde_json::json!({"Node": "node"}));
+    let Ok(node) = node else { return Vec::new() };
+    let store = Store::default();
+    let sidecars: Vec<_> = services.iter().filter_map(ServiceDefinition::sidecar).collect();
+    let problem = |definition: &ServiceDefinition| {
+        let service = definition.instance();
+        let id = service.id.clone();
+        let checks = definition.planned_checks(&node.node, &service);
+        let command = Command::Register(Registration {
+            scope: Scope::default(),
+            node: node.clone(),
+            skip_node_update: true,
+            service: Some(service),
+            checks: checks.into_iter().map(|check| check.row).collect(),
+        });
+        let error = cost::check(&store, &command, limit).err()?;
+        Some(format!("The servers would reject the service {id:?}: {error}"))
+    };
+    services.iter().chain(&sidecars).filter_map(problem).collect()
 }
 
 const JOIN_NOTICE: &str = "retry_join is set without bootstrap_expect: without data, this server \

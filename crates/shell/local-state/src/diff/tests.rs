@@ -82,7 +82,7 @@ fn consul_definition_adds_only_tags_and_checks() {
     let rows = CatalogRows { services: vec![Arc::new(server_row.clone())], ..none };
     let commands = diff(&desired, &rows).commands;
     let [Command::Register(registration)] = &commands[..] else { panic!("{commands:?}") };
-    assert_eq!(registration.service, Some(NodeService { tags: vec!["a".into()], ..server_row }));
+    assert_eq!(registration.service, Some(NodeService { tags: ["a".into()].into(), ..server_row }));
     assert_eq!(registration.checks.len(), 1);
 }
 
@@ -195,22 +195,22 @@ fn overridden_tags_are_adopted_and_kept() {
         json!({"Name": "web", "Tags": ["a"], "EnableTagOverride": true, "Check": {"TTL": "1s"}});
     let desired = desired(&[body]);
     let mut rows = matching_rows(&desired);
-    Arc::make_mut(&mut rows.services[0]).tags = vec!["x".into()];
-    Arc::make_mut(&mut rows.checks[0]).service_tags = vec!["x".into()];
+    Arc::make_mut(&mut rows.services[0]).tags = ["x".into()].into();
+    Arc::make_mut(&mut rows.checks[0]).service_tags = ["x".into()].into();
     let plan = diff(&desired, &rows);
     assert_eq!(summary(&plan), [""; 0]);
-    assert_eq!(plan.adopted_tags, [(ScopedId::in_default_namespace("web"), vec!["x".into()])]);
+    assert_eq!(plan.adopted_tags, [(ScopedId::in_default_namespace("web"), ["x".into()].into())]);
     Arc::make_mut(&mut rows.services[0]).port = 1;
     let plan = diff(&desired, &rows);
     let [Command::Register(registration)] = &plan.commands[..] else { panic!("{plan:?}") };
-    assert_eq!(registration.service.as_ref().unwrap().tags, ["x".into()]);
+    assert_eq!(*registration.service.as_ref().unwrap().tags, ["x".into()]);
 }
 
 #[test]
 fn restores_tags_without_tag_override() {
     let desired = desired(&[web_definition()]);
     let mut rows = matching_rows(&desired);
-    Arc::make_mut(&mut rows.services[0]).tags = vec!["x".into()];
+    Arc::make_mut(&mut rows.services[0]).tags = ["x".into()].into();
     let plan = diff(&desired, &rows);
     assert_eq!(
         (summary(&plan).as_slice(), plan.adopted_tags.len()),

@@ -25,5 +25,5 @@ async fn empty_meta_and_tags_survive_a_restart_and_cause_no_further_sync() {
     assert_eq!(json!(after.services[0])["Meta"], json!({}));
     assert_eq!(diff(&after, &catalog).commands, []);
     let health = local.service_health_by_id(DEFAULT, "web").unwrap();
-    assert_eq!(health.checks[0].service_tags, Some(Vec::new()));
+    assert_eq!(health.checks[0].service_tags, Some(Default::default()));
 }

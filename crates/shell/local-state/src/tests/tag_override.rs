@@ -34,7 +34,7 @@ fn override_tag(catalog: &TestCatalog, tag: &str) {
         scope: Scope::default(),
         node: settings().node,
         skip_node_update: true,
-        service: Some(NodeService { tags: vec![tag.into()], ..row }),
+        service: Some(NodeService { tags: [tag.into()].into(), ..row }),
         checks: Vec::new(),
     }));
 }

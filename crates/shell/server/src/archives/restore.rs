@@ -246,6 +246,7 @@ impl SnapshotRestorer {
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
             let feature = PeerFeature::newest_in(&store);
+            state::limit_encoding(&mut store, &running);
             let packed = (mode == RestoreMode::Apply).then(|| pack_for_log(&store)).transpose();
             let packed = packed.map_err(|error| RpcError::internal(&error))?;
             warnings.extend(restore_report::peer_changes(store, &replica.store())?);

@@ -32,6 +32,7 @@ use crate::{
     operation::OperationRouter,
     replica::{Replica, accessor::attribute_to},
     status::StatusReporter,
+    write_cost::{self, ConfigCost},
 };
 
 static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
@@ -45,6 +46,7 @@ pub(crate) struct Executor {
     operations: Arc<OperationRouter>,
     status: StatusReporter,
     running: RunningRequests,
+    config_cost: ConfigCost,
     config_trial: ConfigTrial,
     pub(crate) tunnel_reports: Arc<TunnelReports>,
 }
@@ -62,6 +64,7 @@ impl Executor {
             operations,
             status,
             running: RunningRequests::default(),
+            config_cost: ConfigCost::default(),
             config_trial: ConfigTrial::default(),
             tunnel_reports: Arc::default(),
         }
@@ -148,6 +151,12 @@ impl Executor {
         if let Command::PeeringTermsPut { terms, .. } = command {
             let members = self.replica.options().links.gossip.members().borrow().clone();
             peer_limits::check(&self.replica.store(), &members, terms)?;
+        }
+        // Check the cost before the trial, which would incur it.
+        if matches!(command, Command::ConfigPut { .. }) {
+            Box::pin(self.config_cost.check(&self.replica, command)).await?;
+        } else if let Err(error) = write_cost::check(&self.replica, command) {
+            return Err(Box::pin(write_cost::keep_health(&self.replica, command, error)).await);
         }
         // Try a config write on the current store before proposing it, unless it is a repeat. A
         // repeat's first attempt may still be in the log, so only applying the log may reject it.

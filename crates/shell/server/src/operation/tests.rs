@@ -32,6 +32,7 @@ async fn server() -> Server {
         container_addresses: Vec::new(),
         max_value_bytes: 0,
         kv_max_value_size: 512 << 10,
+        max_write_cost: Some(32 << 20),
         session_ttl_min: Duration::from_secs(10),
         data_dir: None,
         cluster_id: None,

@@ -1,7 +1,9 @@
 //! Compiles config entries into a discovery chain. The steps run in the same order as in Consul, so
 //! that an invalid chain produces the same error.
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
+
+use serde::Serialize;
 
 use super::{
     Chain, ChainRequest, Overrides, ServiceId,
@@ -16,15 +18,23 @@ use crate::{
         ChainBudget, Entries, HttpRouteMatch, InvalidEntry, RouteDestination, RouteMatch,
         ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, reject,
     },
+    json_size::json_size_up_to,
 };
 
 /// The use of a compiled chain.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum Purpose<'a> {
     Routing,
     /// Accepts and rejects the same entries as Consul. Servers validate when they apply a write, so
-    /// the outcome must not change between releases.
+    /// the outcome must not change between releases. The chain lacks the settings that only
+    /// proxies need, and long IDs are abbreviated, because each target would repeat them.
     Validation,
+    /// Like `Routing`, but adds the size of each target and resolver to `size`, and fails once it
+    /// exceeds `limit`.
+    Sizing {
+        size: &'a Cell<usize>,
+        limit: usize,
+    },
 }
 
 /// Compiles the discovery chain of a service. `trust_domain` is the trust domain of the local
@@ -38,7 +48,7 @@ pub(super) fn compile(
     entries: &impl Entries,
     request: &ChainRequest,
     trust_domain: &Str,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
 ) -> Result<Chain, InvalidEntry> {
     let budget = entries.chain_budget();
     budget.map_or(Ok(()), ChainBudget::check)?;
@@ -74,7 +84,7 @@ pub(super) struct Compiler<'e, E> {
     pub(super) entries: &'e E,
     pub(super) request: &'e ChainRequest,
     pub(super) trust_domain: &'e Str,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: Purpose<'e>,
     /// Resolvers of the services reachable from the chain. The compiler consults no others, so it
     /// ignores a local resolver that merely shares its name with a failover target in a peer.
     pub(super) resolvers: Resolvers<'e>,
@@ -96,6 +106,13 @@ pub(super) struct Compiler<'e, E> {
 }
 
 impl<E: Entries> Compiler<'_, E> {
+    /// Accounts for a part of the chain that owns copies of its entries' data.
+    pub(super) fn charge(&self, part: &impl Serialize) -> Result<(), InvalidEntry> {
+        let Purpose::Sizing { size, limit } = self.purpose else { return Ok(()) };
+        size.set(size.get().saturating_add(json_size_up_to(part, limit)));
+        if size.get() > limit { reject("the discovery chain is too large") } else { Ok(()) }
+    }
+
     /// Builds all nodes and returns the key of the start node.
     fn build_nodes(&mut self) -> Result<Str, InvalidEntry> {
         let service = &self.request.service;
@@ -158,6 +175,9 @@ impl<E: Entries> Compiler<'_, E> {
         }
         for splitter in std::mem::take(&mut self.splitters) {
             let node = self.splitter_node(splitter);
+            if let ChainNode::Splitter { load_balancer, .. } = &node {
+                self.charge(load_balancer)?;
+            }
             self.nodes.insert(splitter_key(splitter), node);
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! Requests to compile a discovery chain.
 
+use std::cell::Cell;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -9,10 +11,14 @@ use super::{
 use crate::{
     Str,
     config_entry::{Entries, InvalidEntry},
+    json_size::json_size_up_to,
 };
 
 /// Datacenter that Consul assumes when validating entries. It appears in error messages.
 const VALIDATION_DATACENTER: &str = "dc1";
+
+/// A trust domain of the usual length.
+const SIZING_TRUST_DOMAIN: &str = "00000000-0000-0000-0000-000000000000.consul";
 
 /// A request to compile a service's discovery chain in a given datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -59,10 +65,25 @@ pub(crate) fn compile_for_validation(
     entries: &impl Entries,
     service: &ServiceId,
 ) -> Result<Chain, InvalidEntry> {
-    let request = ChainRequest {
+    compile(entries, &request_for(service), &"".into(), Purpose::Validation)
+}
+
+/// Returns the size of a service's chain as JSON, or 0 if it is invalid. The work ends as soon as
+/// the size is known to exceed `limit`, and the result is then only a lower bound.
+pub fn chain_size(entries: &impl Entries, service: &ServiceId, limit: usize) -> usize {
+    let size = Cell::new(0);
+    let purpose = Purpose::Sizing { size: &size, limit };
+    match compile(entries, &request_for(service), &SIZING_TRUST_DOMAIN.into(), purpose) {
+        Ok(chain) => json_size_up_to(&chain, limit),
+        Err(_) if size.get() > limit => size.get(),
+        Err(_) => 0,
+    }
+}
+
+fn request_for(service: &ServiceId) -> ChainRequest {
+    ChainRequest {
         service: service.clone(),
         datacenter: VALIDATION_DATACENTER.into(),
         overrides: Overrides::default(),
-    };
-    compile(entries, &request, &"".into(), Purpose::Validation)
+    }
 }

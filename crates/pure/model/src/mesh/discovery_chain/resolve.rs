@@ -29,7 +29,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     /// Builds the resolver node for `step` and returns its key.
     pub(super) fn resolver_node(&mut self, step: &Step) -> Result<Str, InvalidEntry> {
         let target = self.follow_redirects(Target::new(step, self.request))?;
-        let id = Str::from(target.id());
+        let id = Str::from(self.id_of(&target));
         let key = Str::from(format!("resolver:{id}"));
         if self.nodes.contains_key(&key) {
             return Ok(key);
@@ -48,9 +48,20 @@ impl<'e, E: Entries> Compiler<'e, E> {
             failover: (!targets.is_empty())
                 .then(|| ChainFailover { targets, policy: self.failover_policy(&target, entry) }),
         };
-        let load_balancer = entry.load_balancer.clone();
+        let load_balancer = entry.load_balancer.as_ref().filter(|_| self.is_complete()).cloned();
+        let policy = resolver.failover.as_ref().map(|failover| &failover.policy);
+        self.charge(&(&key, &id, &load_balancer, policy))?;
         self.nodes.insert(key.clone(), ChainNode::Resolver { name: id, resolver, load_balancer });
         Ok(key)
+    }
+
+    /// Returns `true` if the chain gets everything that a proxy needs.
+    const fn is_complete(&self) -> bool {
+        !matches!(self.purpose, Purpose::Validation)
+    }
+
+    fn id_of(&self, target: &Target) -> String {
+        if self.is_complete() { target.id() } else { target.short_id() }
     }
 
     /// Follows default subsets and redirects, except those to a sameness group.
@@ -60,22 +71,22 @@ impl<'e, E: Entries> Compiler<'e, E> {
         loop {
             if target.peer.is_local() {
                 self.record_protocol(&target.service)?;
-            } else if self.purpose == Purpose::Routing {
+            } else if self.is_complete() {
                 // The redirect or default subset of a local namesake would lead back from the peer.
                 return Ok(target);
             }
             let resolver = self.resolver_for(&target.service);
-            let id = target.id();
-            path.push(id.clone());
+            let id = self.id_of(&target);
+            path.push(target.clone());
             if !visited.insert(id.clone()) {
-                let path = path.join(" -> ");
+                let path = path.iter().map(Target::id).collect::<Vec<_>>().join(" -> ");
                 return reject(format!("detected circular resolver redirect: [{path}]"));
             }
             if let Some(redirect) = &resolver.redirect
                 && redirect.sameness_group.is_empty()
             {
                 let other = target.rewritten(&Rewrite::from(redirect), self.request);
-                if other.id() != id {
+                if self.id_of(&other) != id {
                     self.count_failovers_and_redirects(1)?;
                     target = other;
                     continue;
@@ -116,6 +127,12 @@ impl<'e, E: Entries> Compiler<'e, E> {
     ) -> Result<Str, InvalidEntry> {
         let chain_target = self.build_target(target, resolver)?;
         let id = chain_target.id.clone();
+        self.charge(&id)?;
+        // Return the stored ID of a repeated target, so that its mentions share one text.
+        let id = match self.targets.get_key_value(&id) {
+            Some((stored, _)) => stored.clone(),
+            None => self.charge(&(&id, &chain_target)).map(|()| id)?,
+        };
         self.targets.insert(id.clone(), chain_target);
         Ok(id)
     }
@@ -270,7 +287,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         };
         Ok(ChainTarget {
             connect_timeout: self.connect_timeout(resolver),
-            id: target.id().into(),
+            id: self.id_of(target).into(),
             service: name.clone(),
             service_subset: subset.clone(),
             namespace: tenancy.namespace.clone(),
@@ -292,7 +309,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     /// because each imported instance carries the SNI to use.
     fn internal_sni(&self, target: &Target) -> Str {
         let Target { service: ServiceId { tenancy, name }, subset, datacenter, peer } = target;
-        if !peer.is_local() {
+        if !peer.is_local() || !self.is_complete() {
             return "".into();
         }
         let sni = service_sni(&connect::ServiceId {
@@ -332,7 +349,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         target: &Target,
         resolver: &ServiceResolver,
     ) -> Result<Vec<Str>, InvalidEntry> {
-        let id = target.id();
+        let id = self.id_of(target);
         let mut members = match failover_of(target, resolver) {
             None => match self.default_group(target) {
                 Some(group) => self.record_members(target, &group, &Rewrite::default())?,
@@ -351,7 +368,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
                 self.count_failovers_and_redirects(rewrites.len())?;
                 for rewrite in rewrites {
                     let other = target.rewritten(&rewrite, self.request);
-                    if other.id() != id {
+                    if self.id_of(&other) != id {
                         let other = self.follow_redirects(other)?;
                         targets.extend(self.record_targets(&other)?);
                     }
@@ -368,6 +385,9 @@ impl<'e, E: Entries> Compiler<'e, E> {
         target: &Target,
         resolver: &ServiceResolver,
     ) -> Option<FailoverPolicy> {
+        if !self.is_complete() {
+            return None;
+        }
         let global = self.entries.proxy_defaults(&target.service.tenancy.partition);
         let policy = failover_of(target, resolver).and_then(|failover| failover.policy.clone());
         policy.or_else(|| global?.failover_policy.clone())

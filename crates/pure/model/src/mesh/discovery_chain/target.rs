@@ -1,12 +1,17 @@
 //! Intermediate representation of targets during resolution. A target is a service or one of its
 //! subsets, in a datacenter or a peer.
 
+use sha2::{Digest, Sha256};
+
 use super::{ChainRequest, ServiceId, step::Step};
 use crate::{
     PeerName, ServiceName, Str, Tenancy,
     config_entry::{Failover, FailoverTarget, Redirect},
     tenancy::default_name,
 };
+
+/// Length from which [`Target::short_id`] abbreviates an ID, in bytes.
+const MAX_SHORT_ID_BYTES: usize = 512;
 
 /// A target being resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +52,17 @@ impl Target {
         }
         let dot = if subset.is_empty() { "" } else { "." };
         format!("{subset}{dot}{name}.{namespace}.{partition}.{datacenter}")
+    }
+
+    /// Returns a text of bounded length that is equal for two targets only if their IDs are. An
+    /// abbreviation is longer than any ID that is returned whole, so it equals none of them.
+    pub(super) fn short_id(&self) -> String {
+        let id = self.id();
+        if id.len() <= MAX_SHORT_ID_BYTES {
+            return id;
+        }
+        let start = &id[..id.floor_char_boundary(MAX_SHORT_ID_BYTES)];
+        format!("{start}...{}", hex::encode(Sha256::digest(&id)))
     }
 
     /// Returns a copy with `rewrite` applied.

@@ -101,7 +101,7 @@ fn generated_command(store: &Store, epoch: u64, choices: [u8; 6]) -> Command {
     let plain = register(node, name, id, status);
     match action % 18 {
         0 | 1 => plain,
-        2 => edited(plain, |it| it.service.as_mut().unwrap().tags = vec!["v1".into()]),
+        2 => edited(plain, |it| it.service.as_mut().unwrap().tags = ["v1".into()].into()),
         3 => edited(plain, |it| it.service.as_mut().unwrap().connect.native = true),
         4 | 5 => proxy(node, id, name, status),
         6 => edited(register(node, "out", id, status), |it| {

@@ -194,6 +194,12 @@ impl<T: Generate> Generate for BTreeMap<Str, T> {
     }
 }
 
+impl Generate for model::catalog::Tags {
+    fn generate(source: &mut Source) -> Self {
+        source.any::<Vec<Str>>().into()
+    }
+}
+
 impl Generate for EncodingHints {
     fn generate(source: &mut Source) -> Self {
         source.any::<Option<Vec<u8>>>().map_or(Self::NONE, Self::new)

@@ -175,7 +175,7 @@ pub(super) fn service_names(
     let mut names: BTreeMap<ServiceName, BTreeSet<Str>> = BTreeMap::new();
     for (_, service) in reader.range(&reader.store.services, &scope_prefix(scope)) {
         if namespace_matches(namespace, &service.namespace) {
-            names.entry(service.service.clone()).or_default().extend(service.tags.clone());
+            names.entry(service.service.clone()).or_default().extend(service.tags.iter().cloned());
         }
     }
     names.into_iter().map(|(name, tags)| (name, tags.into_iter().collect())).collect()

@@ -17,7 +17,7 @@ pub fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     check.output = fields.text("Output");
     check.service_id = fields.text("ServiceID");
     check.service_name = fields.text("ServiceName").into();
-    check.service_tags = fields.strings("ServiceTags");
+    check.service_tags = fields.strings("ServiceTags").into();
     check.kind = fields.text("Type");
     check.interval = fields.text("Interval");
     check.timeout = fields.text("Timeout");

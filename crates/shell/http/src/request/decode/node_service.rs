@@ -11,7 +11,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
     let mut service = NodeService::new(fields.text("ID"), fields.text("Service").into());
     service.kind = fields.text("Kind").into();
-    service.tags = fields.strings("Tags");
+    service.tags = fields.strings("Tags").into();
     service.address = fields.text("Address");
     service.tagged_addresses = fields.object_map("TaggedAddresses", ServiceAddress::read);
     service.meta = Nullable::read(fields, "Meta", Fields::string_map);

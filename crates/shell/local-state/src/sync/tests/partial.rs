@@ -261,7 +261,7 @@ async fn overridden_tags_survive_a_result_and_are_adopted_by_a_full_sync() {
     driver.register(body).await;
     assert_eq!(driver.sync().await.comparisons, 0);
     let mut web = NodeService::clone(&driver.rows().services[1]);
-    web.tags = vec!["external".into()];
+    web.tags = ["external".into()].into();
     driver.write_externally(settings().node, web.clone(), Vec::new());
     driver.local.update_check(DEFAULT, "service:web", Outcome::critical("down"));
     assert_eq!(driver.sync().await.comparisons, 0);

@@ -123,6 +123,7 @@ impl Executor {
             return Ok(read.map(|rows| TxnOutcome::filtered(rows, filtered_by_acls, &identity)));
         }
         let command = Command::Txn(operations);
+        crate::write_cost::check(&self.replica, &command)?;
         let command = self.as_unverified(caller, &command).map_or(command, |it| *it);
         let accessor = self.acl.accessor_for(caller, &command);
         match self

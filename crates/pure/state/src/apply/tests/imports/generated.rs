@@ -40,7 +40,7 @@ fn vary_instance(row: &mut CheckServiceNode, bits: u8) {
     service.connect.native = bits & 2 != 0;
     service.port = u16::from(bits & 4);
     if bits & 8 != 0 {
-        service.tags = vec!["t".repeat(200).into()];
+        service.tags = ["t".repeat(200).into()].into();
     }
     if bits & 16 != 0 {
         row.checks.clear();

@@ -88,7 +88,7 @@ fn grown_instance_takes_only_its_health_and_address() {
     for (address, health) in [("10.0.0.2", "a warning"), (&*long_name, "a critical")] {
         let mut rows = [web("a", "warning")];
         let service = Arc::make_mut(&mut rows[0].service);
-        service.tags = vec!["v2".into()];
+        service.tags = ["v2".into()].into();
         service.address = address.into();
         assert_eq!(stream.sync(&mut store, &rows).unwrap().instances, 1);
         assert_eq!(stream.health(&store), [health]);
