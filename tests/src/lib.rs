@@ -36,6 +36,7 @@ pub mod dig;
 pub mod dns;
 pub mod ecosystem;
 pub mod failover;
+pub mod growth;
 pub mod hosts;
 pub mod http;
 pub mod link;
