@@ -7,6 +7,7 @@
 
 mod applier;
 mod builder;
+pub(crate) mod marker;
 mod replacement;
 
 use std::{
@@ -35,6 +36,7 @@ use crate::{
 };
 use applier::{Applier, CompletionSender, Job};
 use builder::SnapshotWriter;
+use marker::ApplyMarker;
 
 pub(crate) use applier::check_apply_version;
 
@@ -54,6 +56,7 @@ pub(crate) struct StateMachine {
     publisher: Arc<Publisher>,
     builder: SnapshotWriter,
     health: HealthTracker,
+    marker: ApplyMarker,
     /// Held while the store changes, so that its replacement can wait for a stable index.
     pub(crate) gate: Arc<rt::channel::Mutex<()>>,
 }
@@ -84,8 +87,17 @@ impl StateMachine {
             publisher,
             builder,
             health,
+            marker: ApplyMarker::default(),
             gate: Arc::default(),
         })
+    }
+
+    /// Enables the record of the entries that this server does not survive.
+    pub(crate) fn with_marker(self, marker: ApplyMarker) -> Self {
+        if let Ok(mut applier) = self.applier.lock() {
+            applier.marker = marker.clone();
+        }
+        Self { marker, ..self }
     }
 
     /// Enables per-command apply latency metrics.
@@ -192,7 +204,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
         let single = match &mut *batch {
             [] => return Ok(()),
-            [(entry, _)] => Applier::decode_if_small(entry),
+            // A replayed entry is decoded only once it is marked.
+            [(entry, _)] if !self.marker.is_replayed(entry.log_id) => {
+                Applier::decode_if_small(entry)
+            }
             _ => None,
         };
         if single.as_ref().is_some_and(|decoded| decoded.envelope().command.is_cheap()) {

@@ -5,15 +5,17 @@
 //! The cluster ID changes, so a server that did not get the file cannot bring back the old history.
 //! Such a server enters the recovered cluster through `adoption`.
 //!
-//! [`damaged`] recovers one server of a cluster that still has its quorum.
+//! [`damaged`] recovers one server of a cluster that still has its quorum. [`skip`] recovers
+//! from an entry that stops every server.
 
 pub mod damaged;
+pub mod skip;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Read},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use openraft::{EntryPayload, Membership};
@@ -26,7 +28,7 @@ use crate::{
     log::DiskLog,
     snapshot::Snapshots,
     snapshot_file::sync_directory,
-    types::{Entry, Vote, log_id},
+    types::{Entry, LogId, Vote, log_id},
     version::StoreVersion,
 };
 
@@ -43,6 +45,34 @@ pub struct Peer {
     pub non_voter: bool,
 }
 
+/// The locked files of a stopped server.
+#[derive(Debug)]
+struct StoppedServer {
+    directory: PathBuf,
+    disk: DiskLog,
+    snapshot: StoreVersion,
+    raft_id: u64,
+}
+
+impl StoppedServer {
+    /// Blocks on file I/O. Never creates a log.
+    fn open(data_dir: &Path) -> Result<Self, OpenError> {
+        let directory = data_dir.join("raft");
+        let has = |name| directory.join(name).exists();
+        // A crash between the renames of a new segment leaves it under its temporary name.
+        let has_log = has("raft.db") || (has("raft.db.tmp") && has("raft.db.watermark"));
+        if !has_log || has("peers.info") {
+            return Err(no_log_error(&directory));
+        }
+        let disk = DiskLog::open(&directory.join("raft.db"))?;
+        let (_, snapshot) = Snapshots::open_or_fall_back(&directory, |previous, newest| {
+            disk.covers(previous, newest)
+        })?;
+        let raft_id = disk.recover(snapshot.applied.map(|id| id.index))?.server_id;
+        Ok(Self { directory, disk, snapshot, raft_id })
+    }
+}
+
 /// Returns the latest configuration in the data directory of a stopped server, each server with
 /// `true` if it is a voter. `node_id` is that server's own. Blocks on file I/O.
 ///
@@ -52,14 +82,7 @@ pub fn stored_configuration(
     data_dir: &Path,
     node_id: &str,
 ) -> Result<Vec<(ServerInfo, bool)>, OpenError> {
-    let directory = data_dir.join("raft");
-    if !directory.join("raft.db").exists() || directory.join("peers.info").exists() {
-        return Err(no_log_error(&directory));
-    }
-    let disk = DiskLog::open(&directory.join("raft.db"))?;
-    let (_, snapshot) =
-        Snapshots::open_or_fall_back(&directory, |previous, newest| disk.covers(previous, newest))?;
-    let raft_id = disk.recover(snapshot.applied.map(|id| id.index))?.server_id;
+    let StoppedServer { directory, disk, snapshot, raft_id } = StoppedServer::open(data_dir)?;
     let (_, membership) = disk.latest_membership(&snapshot)?;
     let servers = current_servers(&membership, raft_id, node_id);
     if servers.is_empty() { Err(no_log_error(&directory)) } else { Ok(servers) }
@@ -175,14 +198,19 @@ fn apply_peers(
             "ignoring peers.json, because this server has just begun to follow a recovery on another server; if no leader is elected, list only this server"
         );
     } else if !is_applied {
-        let last = last.unwrap_or(since);
-        let log_id = log_id(last.leader_id.term + TERM_STEP, last.index + 1);
-        let vote = Vote::new((log_id.leader_id.term + TERM_STEP).max(term + 1), log.server_id);
+        let (log_id, vote) = recovery_position(last.unwrap_or(since), term, log.server_id);
         let cluster_id = cluster_id.mixed_with(recovered.nodes().map(|(id, _)| *id));
         let entry = Entry { log_id, payload: EntryPayload::Membership(recovered) };
         disk.append_recovery(snapshot, &entry, &vote, cluster_id)?;
     }
     Ok(())
+}
+
+/// Returns the ID of the recovery's entry that follows `last`, and the vote that replaces one of
+/// `term`.
+fn recovery_position(last: LogId, term: u64, raft_id: u64) -> (LogId, Vote) {
+    let id = log_id(last.leader_id.term + TERM_STEP, last.index + 1);
+    (id, Vote::new((id.leader_id.term + TERM_STEP).max(term + 1), raft_id))
 }
 
 /// Lists the servers of `membership`, each with `true` if it is a voter. A server whose disk was

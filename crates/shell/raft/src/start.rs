@@ -22,12 +22,12 @@ use crate::{
     kept,
     leadership::ClusterView,
     log::{DiskLog, LogStore, RecoveredState},
-    machine::{StateMachine, check_apply_version},
+    machine::{StateMachine, check_apply_version, marker::ApplyMarker},
     membership::Configurator,
     network::Network,
     options::{Options, Storage},
     propose::Proposer,
-    recovery::{self, damaged},
+    recovery::{self, damaged, skip},
     rt::{self, AbortHandle, PlantedBug},
     scrub::Scrubber,
     snapshot::Snapshots,
@@ -89,7 +89,8 @@ pub(crate) async fn start_with_storage(
         health.clone(),
         options.apply_version,
     )
-    .map_err(start_error)?;
+    .map_err(start_error)?
+    .with_marker(opened.marker);
     log.set_metrics(&options.metrics);
     machine.set_metrics(&options.metrics);
     let RecoveredState { server_id, cluster_id, bootstrap_id, .. } = opened.recovered;
@@ -237,6 +238,7 @@ pub(crate) struct OpenedStorage {
     snapshots: Snapshots,
     version: StoreVersion,
     recovered: RecoveredState,
+    marker: ApplyMarker,
 }
 
 impl OpenedStorage {
@@ -255,7 +257,9 @@ impl OpenedStorage {
         if !is_seed && version.membership.membership().voter_ids().eq([log.server_id]) {
             disk.check_covers_snapshot(applied)?;
         }
-        Ok(Self { disk, snapshots, version, recovered: log })
+        let marker = snapshots.directory().map(|it| ApplyMarker::open(it, &disk, &version));
+        let marker = marker.transpose()?.unwrap_or_default();
+        Ok(Self { disk, snapshots, version, recovered: log, marker })
     }
 }
 
@@ -332,6 +336,7 @@ fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
         let is_expected = damaged::is_raft_file(&name)
             || name.starts_with(kept::DAMAGED_DIRECTORY)
             || name == kept::SUPERSEDED_DIRECTORY
+            || name == skip::DIRECTORY
             || name == "lost+found"
             || (had_log && name.starts_with("cluster-secret"));
         if !is_expected {

@@ -4,6 +4,8 @@
 //! Fields may only be added, and each new field needs a default. The format byte must be raised for
 //! any change that older releases could not read.
 
+pub(crate) mod summary;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::Str;

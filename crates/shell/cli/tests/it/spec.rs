@@ -190,7 +190,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("operator raft approve-peer", "CS", "address"),
     ("operator raft compare", "CS", "format"),
     ("operator raft list-peers", "CS", ""),
-    ("operator raft recover", "", "data-dir keep yes"),
+    ("operator raft recover", "", "data-dir keep skip-entry yes"),
     ("operator raft remove-peer", "CS", "address id"),
     ("operator raft transfer-leader", "CS", "id"),
     ("operator usage instances", "CS", "billable connect all-datacenters"),

@@ -1,17 +1,23 @@
 //! Applies entries in order and publishes the resulting version before replying to proposers.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    panic::{self, AssertUnwindSafe},
+    sync::Arc,
+};
 
 use metrics::Metrics;
 use openraft::{EntryPayload, storage::ApplyResponder};
 use state::{Command, EnvelopeError, Store, Touched};
 
+use super::marker::{ApplyMarker, remedy};
 use crate::{
     failure::HealthTracker,
     fsm_metrics::fsm_series,
     history::History,
     published::Publisher,
     rt::{self, channel::oneshot},
+    stored::summary::CommandSummary,
     types::{DecodedCommand, EncodedCommand, Entry, LogId, Outcome, StoredMembership, TypeConfig},
     version::StoreVersion,
 };
@@ -40,6 +46,7 @@ pub(super) struct Applier {
     metrics: Arc<Metrics>,
     /// Set if a command of the current batch has changed results without touching their rows.
     must_rescan: bool,
+    pub(super) marker: ApplyMarker,
 }
 
 /// Rejects a store whose apply version is newer than this release supports.
@@ -53,6 +60,18 @@ pub(crate) fn check_apply_version(store: &Store, supported: u32) -> Result<(), S
     Ok(())
 }
 
+/// Panics or aborts at a command that contains the text of a failpoint's `return(TEXT)`.
+#[inline]
+fn fail_if_planted(_command: &[u8]) {
+    let _is_planted = |text: Option<String>| {
+        text.is_some_and(|text| String::from_utf8_lossy(_command).contains(&text))
+    };
+    fail::fail_point!("raft-apply-panic", |text| assert!(!_is_planted(text), "failpoint"));
+    fail::fail_point!("raft-apply-abort", |text| if _is_planted(text) {
+        std::process::abort();
+    });
+}
+
 impl Applier {
     /// Creates an applier that continues from a published version.
     pub(super) fn new(
@@ -63,7 +82,17 @@ impl Applier {
     ) -> Self {
         let store = (*latest.store).clone();
         let metrics = Arc::default();
-        Self { store, latest, publisher, health, apply_version, metrics, must_rescan: false }
+        let marker = ApplyMarker::default();
+        Self {
+            store,
+            latest,
+            publisher,
+            health,
+            apply_version,
+            metrics,
+            must_rescan: false,
+            marker,
+        }
     }
 
     pub(super) fn set_metrics(&mut self, metrics: Arc<Metrics>) {
@@ -119,7 +148,7 @@ impl Applier {
                     Outcome::NoReply
                 }
                 EntryPayload::Normal(write) => {
-                    match self.apply_command(log_id, &write, &mut touched) {
+                    match self.apply_marked(log_id, &write, &mut touched) {
                         Ok(outcome) => {
                             has_commands = true;
                             outcome
@@ -134,6 +163,7 @@ impl Applier {
             self.latest.applied = Some(log_id);
             replies.extend(responder.map(|responder| (responder, outcome)));
         }
+        self.marker.end();
         if has_commands {
             self.latest.store = Arc::new(self.store.clone());
         }
@@ -162,6 +192,25 @@ impl Applier {
         }
     }
 
+    /// Applies a command so that a crash or a panic can be attributed to it.
+    fn apply_marked(
+        &mut self,
+        id: LogId,
+        write: &EncodedCommand,
+        touched: &mut Vec<Touched>,
+    ) -> io::Result<Outcome> {
+        self.marker.begin(id, write.0.len());
+        let apply = AssertUnwindSafe(|| self.apply_command(id, write, touched));
+        panic::catch_unwind(apply).unwrap_or_else(|payload| {
+            self.marker.record_panic(id);
+            let command = CommandSummary::new(id.index, &write.0);
+            self.health
+                .set_failed(&format!("applying {command} has panicked; {}", remedy(id.index)));
+            // The store may be half changed, so it must never be published.
+            panic::resume_unwind(payload)
+        })
+    }
+
     fn apply_command(
         &mut self,
         id: LogId,
@@ -178,10 +227,11 @@ impl Applier {
                 }
             };
             let index = id.index;
-            let text = format!("committed log entry {index} cannot be applied: {cause}; entries cannot be skipped, so this server has stopped applying the log");
+            let text = format!("committed log entry {index} cannot be applied: {cause}; a server never skips an entry by itself, so this one has stopped applying the log: see docs/operations/recovery.md");
             self.health.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
         let (envelope, annotations) = &*decoded.0;
+        fail_if_planted(&write.0);
         if let Some(first_attempt) = annotations.first_attempt_index
             && self.store.may_have_evicted(envelope.request_id, first_attempt)
         {

@@ -21,9 +21,9 @@ impl StateMachine {
         mut log: LogStore,
     ) -> io::Result<u64> {
         // Replay most entries without pausing the state machine, and only the rest under its lock.
-        let version = Self::replay(version, &mut log, self.publisher.applied_index()).await?;
+        let version = self.replay(version, &mut log, self.publisher.applied_index()).await?;
         let gate = self.gate.lock().await;
-        let version = Self::replay(version, &mut log, self.publisher.applied_index()).await?;
+        let version = self.replay(version, &mut log, self.publisher.applied_index()).await?;
         if version.applied != self.publisher.version().applied {
             return Err(io::Error::other("the snapshot does not belong to this server's log"));
         }
@@ -42,11 +42,12 @@ impl StateMachine {
     /// Returns the state after all durable entries, which on a sole voter are all committed.
     pub(crate) async fn with_whole_log(&self, mut log: LogStore) -> io::Result<StoreVersion> {
         let last = log.synced_index();
-        Self::replay(StoreVersion::clone(&self.publisher.version()), &mut log, last).await
+        self.replay(StoreVersion::clone(&self.publisher.version()), &mut log, last).await
     }
 
     /// Brings `version` up to the index `last`, without publishing anything.
     async fn replay(
+        &self,
         version: StoreVersion,
         log: &mut LogStore,
         last: u64,
@@ -56,6 +57,7 @@ impl StateMachine {
         let scratch = Arc::new(Publisher::new(version.clone()));
         let mut applier =
             Applier::new(version, scratch.clone(), HealthTracker::default(), state::APPLY_VERSION);
+        applier.marker = self.marker.clone();
         while scratch.applied_index() + 1 < end {
             let next = scratch.applied_index() + 1;
             let entries = reader.limited_get_log_entries(next, end).await?;

@@ -1,10 +1,17 @@
 //! `consul operator raft recover`.
 
-use std::io::{BufRead, BufReader, Read};
+use std::{
+    io::{BufRead, BufReader, Read},
+    path::Path,
+};
 
 use raft::{
     ServerInfo,
-    recovery::{Peer, stored_configuration, write_peers_file},
+    recovery::{
+        Peer,
+        skip::{self, LogStatus, Prepared},
+        stored_configuration, write_peers_file,
+    },
 };
 
 use crate::goflag::FlagSet;
@@ -19,14 +26,18 @@ const MAX_ANSWER_BYTES: u64 = 64;
 pub(crate) struct RaftRecover {
     data_dir: String,
     keep: Vec<String>,
+    skip_entry: Option<u64>,
     yes: bool,
 }
 
 impl Subcommand for RaftRecover {
     const PAGE: HelpPage = HelpPage {
         path: "operator raft recover",
-        synopsis: "Recover a cluster that has lost its quorum for good",
-        usage: &["-data-dir DIR [-keep SERVER[=IP:PORT]]... [-yes]"],
+        synopsis: "Recover a cluster that has lost its quorum, or that a log entry stops",
+        usage: &[
+            "-data-dir DIR [-keep SERVER[=IP:PORT]]... [-yes]",
+            "-data-dir DIR -skip-entry INDEX [-yes]",
+        ],
         about: &[
             "Replace the Raft configuration of a stopped server, by writing `raft/peers.json` to \
              its data directory. Use this command only if a majority of the servers cannot be \
@@ -38,6 +49,11 @@ impl Subcommand for RaftRecover {
              start these servers. Before any other server returns, move its `raft` directory \
              elsewhere, and keep it: it may hold writes that these servers lack.",
             "$ consul operator raft recover -data-dir /opt/consul -keep server-1",
+            "If the servers die while they apply the same log entry, stop all of them, and skip that \
+             entry on the one with the newest log, and on no other. Its write is lost. That server \
+             becomes the only voter. Move the `raft` directory of every other server elsewhere \
+             before it starts.",
+            "$ consul operator raft recover -data-dir /opt/consul -skip-entry 1234",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
@@ -50,12 +66,23 @@ impl Subcommand for RaftRecover {
             "Node name or ID of a server that becomes a voter of the recovered cluster, \
              optionally followed by `=` and its new address. May be repeated.",
         );
-        set.switch(&mut self.yes, "yes", "Write the file without asking for confirmation.");
+        set.optional_uint(
+            &mut self.skip_entry,
+            "skip-entry",
+            "Index of a command in the Raft log to replace by a no-op. The original files are \
+             saved in `raft/skipped`.",
+        );
+        set.switch(&mut self.yes, "yes", "Write without asking for confirmation.");
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.data_dir.is_empty() {
             return Err(Failure::new("Must specify -data-dir, the data_dir of the stopped server"));
+        }
+        if self.skip_entry.is_some() && !self.keep.is_empty() {
+            return Err(Failure::new(
+                "Cannot combine -skip-entry with -keep, because a skip keeps only this server; omit -keep",
+            ));
         }
         let directory = call.environment.resolve_path(&self.data_dir);
         let id_file = directory.join("node-id");
@@ -64,23 +91,70 @@ impl Subcommand for RaftRecover {
             Failure::new(format!("Error reading {file}: {error}; pass the server's data_dir"))
         })?;
         let node_id = node_id.trim().to_ascii_lowercase();
+        if let Some(index) = self.skip_entry {
+            return self.skip(call, &directory, &node_id, index);
+        }
         let stored = stored_configuration(&directory, &node_id).map_err(describe);
         let stored = stored.context("Error reading the Raft configuration")?;
         let peers = select_peers(&stored, &self.keep).map_err(Failure::new)?;
         let table = Report::text(format_servers(&stored, &peers, &node_id));
         if peers.is_empty() {
-            return Ok(table.notice("Nothing was written. Name the servers to keep with -keep."));
+            let status = skip::log_status(&directory).map_err(describe);
+            let lines = format_status(&status.context("Error reading the Raft log")?);
+            let report = lines.into_iter().fold(table, Report::notice);
+            return Ok(report.notice("Nothing was written. Name the servers to keep with -keep."));
         }
         call.print(&table);
-        if !self.yes && !confirm(call) {
-            return Err(Failure::new("Nothing was written. Answer \"yes\", or pass -yes."));
-        }
+        self.confirm(call, "The removed servers must never start with their data again.")?;
         let written = write_peers_file(&directory, &node_id, &peers).map_err(describe);
         written.context("Error writing peers.json")?;
         Ok(Report::text(format!(
             "Wrote {}. Start the server once every server that you keep has this file.",
             directory.join("raft/peers.json").display()
         )))
+    }
+}
+
+impl RaftRecover {
+    fn skip(
+        &self,
+        call: &mut Invocation<'_>,
+        directory: &Path,
+        node_id: &str,
+        index: u64,
+    ) -> Result<Report, Failure> {
+        let prepared = skip::prepare(directory, node_id, index).map_err(describe);
+        let skipped = match prepared.context("Error skipping the entry")? {
+            Prepared::Done(skipped) => {
+                call.print_stderr("Nothing was written, because the entry is already skipped.");
+                skipped
+            }
+            Prepared::Pending(skip) => {
+                let omitted = skip.omitted().into_iter().map(|it| format!("To omit: {it}"));
+                let others = skip.others.iter().map(|it| format!("To reset: {it}"));
+                call.print(&Report::lines(omitted.chain(others)));
+                self.confirm(call, "Do this only on the server with the newest log, while all servers are stopped.")?;
+                skip.commit().map_err(describe).context("Error skipping the entry")?
+            }
+        };
+        let omitted = skipped.omitted.iter().map(|it| format!("Omitted {it}"));
+        Ok(Report::lines(omitted.chain([
+            format!("The original files are in {}.", skipped.originals.display()),
+            "Start this server. Move the raft directory of every other server elsewhere before it starts.".to_owned(),
+        ])))
+    }
+
+    fn confirm(&self, call: &mut Invocation<'_>, warning: &str) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        call.print_stderr(&format!("{warning} Type \"yes\" to continue."));
+        let mut answer = String::new();
+        let input = call.environment.stdin.as_mut().take(MAX_ANSWER_BYTES);
+        if BufReader::new(input).read_line(&mut answer).is_ok() && answer.trim() == "yes" {
+            return Ok(());
+        }
+        Err(Failure::new("Nothing was written. Answer \"yes\", or pass -yes."))
     }
 }
 
@@ -92,13 +166,13 @@ fn describe(error: raft::OpenError) -> String {
     }
 }
 
-fn confirm(call: &mut Invocation<'_>) -> bool {
-    call.print_stderr(
-        "The removed servers must never start with their data again. Type \"yes\" to continue.",
-    );
-    let mut answer = String::new();
-    let input = call.environment.stdin.as_mut().take(MAX_ANSWER_BYTES);
-    BufReader::new(input).read_line(&mut answer).is_ok() && answer.trim() == "yes"
+fn format_status(status: &LogStatus) -> Vec<String> {
+    let LogStatus { last_term, last_index, snapshot_index, fatal_entries } = status;
+    let mut lines = vec![format!("The log ends in term {last_term} at index {last_index}.")];
+    lines.extend(snapshot_index.map(|it| format!("The snapshot includes the entries up to {it}.")));
+    let fatal = fatal_entries.iter();
+    lines.extend(fatal.map(|it| format!("This server has died repeatedly while applying {it}.")));
+    lines
 }
 
 fn select_peers(stored: &[(ServerInfo, bool)], keep: &[String]) -> Result<Vec<Peer>, String> {
