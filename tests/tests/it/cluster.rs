@@ -15,7 +15,7 @@ mod gossip;
 mod membership;
 mod operators;
 mod peering;
-mod recovery_manual;
+pub(crate) mod recovery_manual;
 mod shared_ports;
 mod state_comparison;
 mod tls;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
+use std::process::Output;
 
 use product_tests::agent::{Role, consul_command};
 use product_tests::cluster::{Datacenter, FAST_TIMERS};
@@ -19,7 +20,7 @@ const WRITES: usize = 20;
 const ENCODED_VALUE: &str = "cmlnaHQtdmFsdWU=";
 
 /// Returns the `sh` blocks between `heading` and the next heading.
-fn blocks(heading: &str) -> Vec<String> {
+pub(crate) fn blocks(heading: &str) -> Vec<String> {
     let page = fs::read_to_string(project::path("docs/operations/recovery.md")).unwrap();
     let (_, rest) = page.split_once(&format!("## {heading}\n")).unwrap();
     let starts = rest.split("\n##").next().unwrap().split("```sh\n").skip(1);
@@ -29,9 +30,20 @@ fn blocks(heading: &str) -> Vec<String> {
 }
 
 /// Runs commands as if on the host of `node`, confirms any prompt, and returns their output.
-fn run(scratch: &Scratch, dc: &mut Datacenter, node: &str, commands: &str) -> String {
+pub(crate) fn run(scratch: &Scratch, dc: &mut Datacenter, node: &str, commands: &str) -> String {
+    let outputs = run_with_outputs(scratch, dc, node, commands);
+    outputs.iter().map(|output| String::from_utf8_lossy(&output.stdout)).collect()
+}
+
+/// Like [`run`], but returns both streams of each command other than `systemctl`.
+pub(crate) fn run_with_outputs(
+    scratch: &Scratch,
+    dc: &mut Datacenter,
+    node: &str,
+    commands: &str,
+) -> Vec<Output> {
     let data_dir = dc.data_dir(node).display().to_string();
-    let mut stdout = String::new();
+    let mut outputs = Vec::new();
     for line in commands.lines().map(str::trim).filter(|line| !line.is_empty()) {
         match line.trim_start_matches("sudo -u consul ").trim_start_matches("sudo ") {
             "systemctl stop consul" => stop(dc, node),
@@ -47,15 +59,15 @@ fn run(scratch: &Scratch, dc: &mut Datacenter, node: &str, commands: &str) -> St
                     .output()
                     .unwrap();
                 assert!(output.status.success(), "{line}: {output:?}\n{}", dc.log_tails());
-                stdout.push_str(&String::from_utf8_lossy(&output.stdout));
+                outputs.push(output);
             }
         }
     }
-    stdout
+    outputs
 }
 
 /// Returns the keys of new, acknowledged writes.
-fn write(dc: &Datacenter, prefix: &str) -> BTreeSet<String> {
+pub(crate) fn write(dc: &Datacenter, prefix: &str) -> BTreeSet<String> {
     let keys: BTreeSet<_> = (0..WRITES).map(|number| format!("{prefix}/{number}")).collect();
     for key in &keys {
         let path = format!("/v1/kv/{key}");
@@ -72,7 +84,7 @@ fn stored(dc: &Datacenter, node: &str) -> Result<BTreeSet<String>, String> {
 }
 
 /// Waits until the running servers are the only ones, are healthy voters, and have exactly `keys`.
-fn wait_for_writes(dc: &Datacenter, keys: &BTreeSet<String>) {
+pub(crate) fn wait_for_writes(dc: &Datacenter, keys: &BTreeSet<String>) {
     dc.wait(&format!("every server votes and has {} writes", keys.len()), || {
         for server in dc.servers() {
             let found = stored(dc, &server.spec.node)?;
