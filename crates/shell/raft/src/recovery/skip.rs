@@ -9,9 +9,10 @@
 //! 2. The entries from that index on are written to a new segment, followed by the configuration.
 //! 3. A rename commits the segment, together with the vote and the cluster ID.
 
+mod subject;
+
 use std::{
     collections::BTreeMap,
-    fmt::Write as _,
     fs::{self, DirBuilder, File},
     io,
     os::unix::fs::{DirBuilderExt, MetadataExt},
@@ -19,7 +20,6 @@ use std::{
 };
 
 use openraft::{EntryPayload, Membership};
-use state::{Command, Envelope};
 
 use super::{StoppedServer, current_servers, damaged, no_log_error, recovery_position};
 use crate::{
@@ -29,13 +29,15 @@ use crate::{
     stored::summary::{CommandSummary, Header},
     types::Entry,
 };
+use subject::describe;
 
 /// Directory in `raft/` with the original files, by the index of the skipped entry.
 pub(crate) const DIRECTORY: &str = "skipped";
 /// Lists the omitted commands beside the original files.
 const OMITTED_FILE: &str = "omitted.txt";
-/// Commands on which the meaning of all later entries depends.
-const REQUIRED_KINDS: [&str; 3] = ["RaiseApplyVersion", "RestorePart", "Restore"];
+/// Commands on which the meaning of all later entries depends. Without its `Freeze`, a cluster
+/// could accept writes beside the Consul cluster to which it is rolled back.
+const REQUIRED_KINDS: [&str; 4] = ["RaiseApplyVersion", "RestorePart", "Restore", "Freeze"];
 
 /// The facts by which an operator chooses the server on which to skip an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -206,47 +208,11 @@ fn check_directory(data_dir: &Path) -> Result<(), String> {
 fn check_kind(summary: CommandSummary) -> Result<(), String> {
     match summary.header {
         Header::Known { kind, .. } if REQUIRED_KINDS.contains(&kind) => Err(format!(
-            "{summary} cannot be skipped, because the later entries depend on a change of the version and on a restore; give the servers more memory, run a release that applies it, or restore a backup on empty servers"
+            "{summary} cannot be skipped, because the later entries depend on it; give the servers more memory, run a release that applies it, or restore a backup on empty servers"
         )),
         Header::Newer => Err(format!("{summary} cannot be skipped; run the newer release")),
         Header::Known { .. } | Header::Corrupt => Ok(()),
     }
-}
-
-/// Adds the object and the token of a command to its summary, so that its sender can be found.
-fn describe(summary: CommandSummary, envelope: &[u8]) -> String {
-    let mut text = summary.to_string();
-    // The decoder may be the code that panics.
-    let decoded = std::panic::catch_unwind(|| Envelope::decode_annotated(envelope));
-    let Ok(Ok((envelope, annotations))) = decoded else { return text };
-    let key = |key: &str| format!("key {key:?}");
-    let object = match &envelope.command {
-        Command::KvPut { entry, .. }
-        | Command::KvAcquire { entry }
-        | Command::KvRelease { entry } => Some(key(&entry.key)),
-        Command::KvDelete { key: name, .. } => Some(key(name)),
-        Command::Register(registration) => {
-            let node = format!("node {:?}", registration.node.node.to_string());
-            let service = registration.service.as_ref();
-            Some(
-                service.map_or_else(|| node.clone(), |it| format!("{node}, service {:?}", &*it.id)),
-            )
-        }
-        Command::Deregister(removal) => Some(format!("node {:?}", removal.node.to_string())),
-        Command::ConfigPut { entry, .. } => Some(format!("{} {:?}", entry.kind(), &**entry.name())),
-        Command::ConfigDelete { kind, name, .. } => {
-            Some(format!("{} {:?}", kind.escape_debug(), &**name))
-        }
-        _ => None,
-    };
-    // Writing to a string cannot fail.
-    if let Some(object) = object {
-        let _ = write!(text, ": {object}");
-    }
-    if let Some(accessor) = annotations.accessor {
-        let _ = write!(text, ", sent with the token of accessor {:?}", &*accessor);
-    }
-    text
 }
 
 fn originals_path(directory: &Path, index: u64) -> PathBuf {

@@ -1,7 +1,7 @@
 //! Tests which entries can be skipped, and what the log holds afterwards.
 
 use model::Tenancy;
-use state::{FORMAT, RequestId};
+use state::{Command, Envelope, FORMAT, FreezeStep, RequestId};
 
 use super::*;
 use crate::{
@@ -149,6 +149,7 @@ fn rejections_name_the_cause_and_change_nothing() {
         Command::RaiseApplyVersion { version: 2 },
         Command::RestorePart { restore: "r".into(), number: 0, bytes },
         Command::Restore { restore: "r".into(), parts: 1, node_grace: 0 },
+        Command::Freeze(FreezeStep::Cancel),
     ];
     let mut commands = vec![delete(1, "a"), None];
     commands.extend(required.map(|command| Some(encoded(2, FORMAT, command))));
@@ -166,8 +167,9 @@ fn rejections_name_the_cause_and_change_nothing() {
         (3, "(RaiseApplyVersion, written at 1970-01-01T00:00:01Z) cannot be skipped"),
         (4, "(RestorePart, written at 1970-01-01T00:00:01Z) cannot be skipped"),
         (5, "(Restore, written at 1970-01-01T00:00:01Z) cannot be skipped"),
-        (6, "run the newer release"),
-        (7, "ends before entry 7"),
+        (6, "(Freeze, written at 1970-01-01T00:00:01Z) cannot be skipped"),
+        (7, "run the newer release"),
+        (8, "ends before entry 8"),
         (u64::MAX, "ends before entry"),
     ] {
         assert_rejected(index, expected);
