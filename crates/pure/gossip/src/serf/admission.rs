@@ -8,7 +8,10 @@ use model::{
     member::{Member, MemberStatus, tag},
 };
 
-use super::{roster::Roster, tags};
+use super::{
+    roster::{Roster, is_living},
+    tags,
+};
 use crate::{
     codec::Alive,
     config::{Config, MAX_MEMBERS, WAN_TAG},
@@ -128,6 +131,11 @@ pub(super) fn check_pair(holder: &Member, claimant: &Member) -> Result<(), Rejec
         }
         None => Ok(()),
     }
+}
+
+/// Returns `true` if `member` runs in place of the living `known`, but with another node ID.
+pub(super) fn has_changed_id(known: &Member, member: &Member) -> bool {
+    is_living(known) && known.address == member.address && known.node_id() != member.node_id()
 }
 
 pub(super) fn shared_id<'m>(a: &'m Member, b: &Member) -> Option<&'m str> {

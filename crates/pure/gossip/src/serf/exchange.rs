@@ -1,7 +1,7 @@
 //! State exchanges (push/pull) over TCP, through which members join and repair lost gossip.
 //!
 //! The accepting side checks a request before it merges or reveals anything, so a rejected join
-//! leaves no trace on either side. If the joiner has the name and the node ID of a living member at
+//! adds no member on either side. If the joiner has the name and the node ID of a living member at
 //! another address, it is either that member after a restart or a copy of it. The caller then pings
 //! the old address. Silence starts an ordinary suspicion, which the joiner refutes from its new
 //! address with a higher incarnation.
@@ -16,7 +16,7 @@ use super::{
     message::{Intent, IntentKind, SerfState},
     pool::Pool,
 };
-use crate::codec::{Accusation, DecodeError, MAX_NAME_LEN, NodeState, Ping, PushPull};
+use crate::codec::{Accusation, Alive, DecodeError, MAX_NAME_LEN, NodeState, Ping, PushPull};
 
 /// The verdict on a state exchange that another member requested.
 #[derive(Debug)]
@@ -68,7 +68,12 @@ impl Pool {
         let mut superseded = Vec::new();
         let found = match check_datacenters(self, remote).and_then(|()| conflicts(self, remote)) {
             Ok(found) => found,
-            Err(rejection) => return Admission::Rejected(rejection),
+            Err(rejection) => {
+                if let Some(joiner) = sender(remote) {
+                    self.fail_predecessor(joiner, &rejection, now);
+                }
+                return Admission::Rejected(rejection);
+            }
         };
 
         // If a conflict comes with an accusation, the joiner may be the holder of the node ID
@@ -205,6 +210,17 @@ fn check_datacenters(pool: &Pool, remote: &PushPull) -> Result<(), Rejection> {
         .try_for_each(|member| admission::check_datacenter(&pool.config, &member))
 }
 
+/// Finds the sender of a request. Consul does not name it, so a Consul sender can be identified
+/// only if it lists no node besides itself.
+fn sender(remote: &PushPull) -> Option<&Alive> {
+    let node = match (&remote.sender, &remote.nodes[..]) {
+        (Some(name), nodes) => nodes.iter().find(|(alive, _)| alive.name == *name),
+        (None, [only]) => Some(only),
+        (None, _) => None,
+    };
+    node.map(|(alive, _)| alive)
+}
+
 /// Returns the conflicts of a join that involve either end. Those between other members must
 /// not keep a partition from healing, and are resolved one announcement at a time.
 fn conflicts(pool: &Pool, remote: &PushPull) -> Result<Vec<Conflict>, Rejection> {
@@ -212,15 +228,8 @@ fn conflicts(pool: &Pool, remote: &PushPull) -> Result<Vec<Conflict>, Rejection>
         return Ok(Vec::new());
     }
 
-    // Find the joining member. Consul does not name the sender of a request, so a Consul sender can
-    // be identified only if it lists no node besides itself.
-    let sender = match (&remote.sender, &remote.nodes[..]) {
-        (Some(name), nodes) => nodes.iter().find(|(alive, _)| alive.name == *name),
-        (None, [only]) => Some(only),
-        (None, _) => None,
-    };
     let mut conflicts = Vec::new();
-    if let Some((alive, _)) = sender {
+    if let Some(alive) = sender(remote) {
         let joiner = admission::parse(alive)?;
         admission::check(&pool.config, &pool.roster, &joiner)?;
         for holder in pool.roster.living() {

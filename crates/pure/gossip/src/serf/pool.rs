@@ -10,7 +10,7 @@ use model::{
 };
 
 use super::{
-    admission::{self, VERSIONS},
+    admission::{self, Rejection, VERSIONS},
     interface::{ConfigError, EventTooLarge, ForceLeaveError, PoolState, Stats},
     lamport::{Clock, Recent},
     message::{Intent, IntentKind, MAX_EVENT_LEN, SerfMessage},
@@ -378,12 +378,18 @@ impl Pool {
         if !self.memberlist.has_effect(&alive) {
             return;
         }
+        // This member must supersede a record from before its restart, even if the node ID in that
+        // record is now another member's.
+        if alive.name == self.config.name && alive.address == self.config.address {
+            return self.memberlist.handle_alive(alive, now);
+        }
         let checked = admission::parse(&alive).and_then(|member| {
             admission::check(&self.config, &self.roster, &member).map(|()| member)
         });
         let member = match checked {
             Ok(member) => member,
             Err(rejection) => {
+                self.fail_predecessor(&alive, &rejection, now);
                 let notice = Notice::Ignored { name: alive.name, reason: rejection.to_string() };
                 return self.outputs.push_back(Output::Notice(notice));
             }
@@ -413,6 +419,24 @@ impl Pool {
             }
         }
         self.memberlist.handle_alive(alive, now);
+    }
+
+    /// Declares a member failed that has restarted with a node ID which is in use.
+    ///
+    /// The new process acknowledges the probes for its name, so the record would otherwise stay
+    /// alive and hold its former ID. Two members that exchange their IDs would block each other.
+    pub(super) fn fail_predecessor(&mut self, alive: &Alive, rejection: &Rejection, now: Duration) {
+        if matches!(rejection, Rejection::IdInUse { .. })
+            && alive.name != self.config.name
+            && let (Some(known), Ok(member)) =
+                (self.roster.get(&alive.name), admission::parse(alive))
+            && admission::has_changed_id(known, &member)
+            && let Some(node) = self.memberlist.node(&alive.name)
+        {
+            let accusation = self.memberlist.accusation(&node.alive);
+            self.memberlist.handle_dead(accusation, None, now);
+            self.process_events(now);
+        }
     }
 
     /// Applies an intent. Returns `true` if it is new and must be rebroadcast.

@@ -84,6 +84,50 @@ fn quick_restart_keeps_the_member_alive_even_at_a_new_address() {
 }
 
 #[test]
+fn members_that_exchange_their_ids_are_admitted() {
+    // The node IDs of n1, n2 and so on, and the member that each of them joins.
+    let cases: [&[(u64, usize)]; 4] =
+        [&[(2, 0), (1, 0)], &[(2, 2), (1, 1)], &[(2, 2), (1, 0)], &[(2, 0), (3, 0), (1, 0)]];
+    for (seed, case) in (0..4).flat_map(|seed| cases.map(|case| (seed, case))) {
+        let mut network = Network::converged(case.len() + 1, seed);
+        for is_undone in [false, true] {
+            let mut started = Vec::new();
+            // Restarted members are added after the others.
+            let first = network.hosts.len() - 1;
+            for (host, (id, target)) in (1..).zip(case) {
+                let id = if is_undone { host as u64 } else { *id };
+                let target = if *target == 0 { 0 } else { first + target };
+                started.push((network.start(config(&format!("n{host}"), id, host)), target));
+            }
+            started.iter().for_each(|(host, target)| network.join(*host, *target));
+            for _ in 0..120 {
+                network.seconds(1);
+                if network.is_all_alive() {
+                    break;
+                }
+                // An agent repeats a join that was rejected.
+                for (host, target) in &started {
+                    if network.hosts[*host].errors.pop().is_some() {
+                        network.join(*host, *target);
+                    }
+                }
+            }
+            assert!(network.is_all_alive(), "{case:?}, seed {seed}, undone: {is_undone}");
+        }
+    }
+}
+
+#[test]
+fn member_that_restarts_with_a_copied_id_fails_and_the_holder_does_not() {
+    let mut network = Network::converged(3, 1);
+    let copy = network.add(config("n1", 2, 1));
+    network.seconds(120);
+    assert!(network.hosts[copy].errors[0].ends_with("copied?"));
+    network.hosts[copy].is_running = false;
+    assert!(network.agrees("n1", Some(Failed)) && network.agrees("n2", Some(Alive)));
+}
+
+#[test]
 fn member_returns_after_leaving() {
     let mut network = Network::converged(4, 1);
     network.call(1, |pool, now| pool.leave(now));
