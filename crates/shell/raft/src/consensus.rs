@@ -23,6 +23,7 @@ use crate::{
     Health, Leadership, NotReady, OpenError, Options, ProposeError, Subscription, TableWatch,
     clock::Clock,
     rt::{self, AbortHandle, Instant, channel::watch},
+    scrub::Scrubber,
     start::{self, RaftNode},
     watch::Watchers,
 };
@@ -225,13 +226,18 @@ impl Consensus {
             // Stop retrying failed commits first, so that a full disk cannot block shutdown.
             self.inner.log.stop_retrying();
             self.inner.view.stop();
+            let scrubber = Scrubber {
+                raft: self.inner.raft.clone(),
+                log: self.inner.log.clone(),
+                machine: self.inner.machine.clone(),
+                health: self.inner.health.clone(),
+            };
+            scrubber.repair_before_shutdown().await;
             // Ignore the result: `shutdown` fails only if Raft has already stopped.
             let _ = self.inner.raft.shutdown().await;
             self.inner.tasks.iter().for_each(AbortHandle::abort);
             self.inner.machine.close().await;
-            if self.inner.health.rejection_reason().is_none() {
-                self.inner.machine.write_final_snapshot().await;
-            }
+            scrubber.finish().await;
             self.inner.log.close().await;
         })
     }

@@ -5,7 +5,7 @@
 //! number is bounded instead: a repair waits while there is no free name.
 
 use std::{
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -22,6 +22,8 @@ pub(crate) const SUPERSEDED_DIRECTORY: &str = "superseded";
 pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
 /// A snapshot in place of which the server has loaded the previous one.
 pub(crate) const DAMAGED_SNAPSHOT: &str = "damaged-snapshot";
+/// Directory with the files that another program has put in place of a running server's.
+const FOREIGN_DIRECTORY: &str = "damaged-foreign";
 /// Describes the last damage that a running server has found.
 const DAMAGE_RECORD: &str = "damaged.txt";
 
@@ -48,7 +50,16 @@ pub(crate) fn saved_states(directory: &Path) -> Vec<String> {
 
 /// Lists the paths which show that the disk has damaged a file.
 pub(crate) fn damaged_files(directory: &Path) -> Vec<String> {
-    existing(directory, [DAMAGED_DIRECTORY, DAMAGED_SNAPSHOT, DAMAGE_RECORD])
+    existing(directory, [DAMAGED_DIRECTORY, DAMAGED_SNAPSHOT, FOREIGN_DIRECTORY, DAMAGE_RECORD])
+}
+
+/// Moves a file that this server has not written out of a start's way. It may be the only copy of
+/// a backup. Blocks on file I/O.
+pub(crate) fn set_aside_foreign(path: &Path) -> io::Result<()> {
+    let directory = path.with_file_name(FOREIGN_DIRECTORY);
+    durable_file::create_directories(&directory)?;
+    fs::rename(path, directory.join(path.file_name().unwrap_or_default()))?;
+    durable_file::sync_parent(path)
 }
 
 /// Blocks on file I/O. A failure is only logged, because the repair does not depend on the record.

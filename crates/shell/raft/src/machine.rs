@@ -133,19 +133,13 @@ impl StateMachine {
     /// Writes a final snapshot after [`Self::close`], so that the next startup need not replay the
     /// log. That makes startup faster. It also prevents a later release with stricter validation
     /// from rejecting commands that were already accepted.
-    pub(crate) async fn write_final_snapshot(&self) {
+    pub(crate) async fn write_final_snapshot(&self) -> io::Result<()> {
         let version = self.publisher.version();
         let snapshots = self.builder.snapshots().clone();
         if snapshots.is_current(&version) {
-            return;
+            return Ok(());
         }
-        match rt::run_blocking(move || snapshots.save(&version)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "failed to write a snapshot at shutdown; no data is lost");
-            }
-            Err(_) => tracing::warn!("failed to write a snapshot at shutdown; no data is lost"),
-        }
+        rt::run_blocking(move || snapshots.save(&version)).await.map_err(io::Error::other)?
     }
 
     /// Returns the index up to which the log can be purged.

@@ -2,8 +2,11 @@
 //!
 //! Without this, damage stays unnoticed until the files are needed, which is when another server
 //! has failed. The store holds every applied entry, so a new snapshot replaces any of these files.
+//!
+//! Reading everything is rare. A frequent probe looks only for files that another program has
+//! deleted or replaced, and so does a shutdown, after which memory can repair nothing.
 
-use std::{io, time::Duration};
+use std::{io, sync::atomic::Ordering, time::Duration};
 
 use failures::Failure;
 use openraft::{Raft, async_runtime::watch::WatchReceiver};
@@ -17,6 +20,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(300);
 const SIMULATED_INTERVAL: Duration = Duration::from_secs(20);
 /// Maximum average rate of reading. It lengthens the interval for large files.
 const BYTES_PER_SECOND: u64 = 1 << 20;
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a repair waits for Raft at each step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,6 +48,7 @@ impl Scrubber {
                 () = self.log.read_failed() => {}
                 () = snapshots.read_failed() => {}
                 () = rt::sleep(delay) => {}
+                () = self.probe_failed() => {}
             }
             self.health.wait_while_degraded().await;
             if self.raft.metrics().borrow_watched().running_state.is_err() {
@@ -65,8 +70,65 @@ impl Scrubber {
         }
     }
 
+    /// Repairs the files if there is a sign of damage. Raft must still be running.
+    pub(crate) async fn repair_before_shutdown(&self) {
+        if self.is_suspect().await
+            && self.health.rejection_reason().is_none()
+            && let Err(error) = Box::pin(self.scrub()).await
+        {
+            tracing::error!(%error, "failed to replace a damaged Raft file");
+        }
+    }
+
+    /// Writes the final snapshot once Raft has stopped, and reports what the next start will find.
+    pub(crate) async fn finish(&self) {
+        let can_write = self.health.rejection_reason().is_none();
+        let saved = if can_write { self.machine.write_final_snapshot().await } else { Ok(()) };
+        if self.is_suspect().await || saved.is_err() && !self.log.is_closed() {
+            let verify = async {
+                self.log.relink().await?;
+                self.log.verify().await?;
+                self.verify_snapshots().await
+            };
+            if let Err(damage) = verify.await {
+                return tracing::error!(
+                    %damage,
+                    "stopping with lost or damaged Raft files; the next start may fail or lack writes, which only other servers or a backup then have; see docs/operations/recovery.md"
+                );
+            }
+        }
+        if let Err(error) = saved {
+            tracing::warn!(%error, "failed to write a snapshot at shutdown; no data is lost");
+        }
+    }
+
+    async fn probe_failed(&self) {
+        loop {
+            rt::next_tick(PROBE_INTERVAL).await;
+            if self.is_suspect().await {
+                return;
+            }
+        }
+    }
+
+    /// Returns `true` if this or an earlier probe has failed, and no scrub has succeeded since.
+    async fn is_suspect(&self) -> bool {
+        let log = self.log.clone();
+        let snapshots = self.machine.snapshots().clone();
+        if snapshots.directory().is_none() || log.is_closed() {
+            return false;
+        }
+        let probe = rt::run_blocking(move || {
+            let has_failed = !log.probe() || snapshots.probe().is_err();
+            log.needs_scrub().fetch_or(has_failed, Ordering::SeqCst) || has_failed
+        });
+        probe.await.unwrap_or(false)
+    }
+
     /// Returns the size of the files, once all of them are intact.
     async fn scrub(&self) -> io::Result<u64> {
+        let _scrubbing = self.log.scrub_lock().lock().await;
+        self.log.relink().await?;
         let log_bytes = match self.log.verify().await {
             Ok(bytes) => bytes,
             Err(damage) => {
@@ -79,11 +141,21 @@ impl Scrubber {
             Ok(bytes) => bytes,
             Err(damage) => {
                 self.record(&damage).await;
-                self.machine.replace_snapshots().await?;
-                self.verify_snapshots().await?
+                self.replace_snapshots().await?
             }
         };
+        self.log.needs_scrub().store(false, Ordering::SeqCst);
         Ok(log_bytes + snapshot_bytes)
+    }
+
+    /// Returns the size of the new snapshot.
+    async fn replace_snapshots(&self) -> io::Result<u64> {
+        let snapshots = self.machine.snapshots().clone();
+        rt::run_blocking(move || snapshots.set_aside_foreign())
+            .await
+            .map_err(io::Error::other)??;
+        self.machine.replace_snapshots().await?;
+        self.verify_snapshots().await
     }
 
     async fn verify_snapshots(&self) -> io::Result<u64> {
@@ -92,6 +164,7 @@ impl Scrubber {
     }
 
     async fn record(&self, damage: &io::Error) {
+        self.log.needs_scrub().store(true, Ordering::SeqCst);
         failures::notice!(error, %damage, "found a damaged Raft file; rewriting it from memory; check the disk");
         let Some(directory) = self.machine.snapshots().directory().cloned() else { return };
         let damage = damage.to_string();
@@ -112,8 +185,7 @@ impl Scrubber {
         drop(rt::timeout_at(rt::now() + MIN_INTERVAL, attempts.changed()).await);
         // The snapshot is about to be the only copy on this disk.
         if self.verify_snapshots().await.is_err() {
-            self.machine.replace_snapshots().await?;
-            self.verify_snapshots().await?;
+            self.replace_snapshots().await?;
         }
         let deadline = rt::now() + STEP_TIMEOUT;
         let is_purged = || metrics.borrow_watched().purged.is_some_and(|id| id.index >= index);

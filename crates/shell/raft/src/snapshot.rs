@@ -7,16 +7,18 @@
 
 mod diverged;
 mod integrity;
+mod lost;
 pub(crate) mod transfer;
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     path::{Path, PathBuf},
     sync::{Arc, Weak, atomic::AtomicBool},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 #[cfg(any(test, feature = "test-util"))]
 use crate::log::simulated_disk::SimulatedDisk;
@@ -28,6 +30,7 @@ use crate::{
     types::{LogId, SnapshotMeta},
     version::StoreVersion,
 };
+use lost::Stamp;
 
 /// A complete and verified snapshot from the leader that is not installed yet.
 #[derive(Debug)]
@@ -70,6 +73,8 @@ pub(crate) struct Snapshots {
     reclaimer: Arc<Reclaimer<UnlinkedFile>>,
     is_unconfirmed_copy: Arc<AtomicBool>,
     read_failure: Arc<Notify>,
+    /// Shared by the writers while the directory may differ from `retained`.
+    changing: Arc<RwLock<()>>,
     #[cfg(any(test, feature = "test-util"))]
     simulated_disk: Option<SimulatedDisk>,
 }
@@ -79,6 +84,8 @@ struct RetainedSnapshots {
     newest: Option<(SnapshotMeta, SnapshotData)>,
     /// The index of the snapshot before the newest.
     older: Option<u64>,
+    /// The files of those two, by index.
+    stamps: BTreeMap<u64, Stamp>,
     /// Replaced snapshots that are still being sent, by index.
     in_transfer: Vec<(u64, Weak<File>)>,
 }
@@ -146,6 +153,9 @@ impl Snapshots {
             }
             retained.newest = Some((version.meta(), SnapshotData::File(Arc::new(file))));
             retained.older = indexes.next();
+            let stamp = |index| Some((index, Stamp::read(directory, index).ok()?));
+            retained.stamps =
+                retained.older.into_iter().chain([newest]).filter_map(stamp).collect();
         }
         let retained = Arc::new(Mutex::new(retained));
         let is_unconfirmed_copy = Arc::new(directory.join(UNCONFIRMED_MARKER).exists().into());
@@ -166,6 +176,7 @@ impl Snapshots {
         {
             disk.write_snapshot(snapshot_file::to_bytes(version)?)?;
         }
+        let _changing = self.changing.read_recursive();
         let data = match &self.directory {
             None => SnapshotData::Memory(version.clone().into()),
             Some(directory) => {
@@ -186,6 +197,7 @@ impl Snapshots {
         data: SnapshotData,
     ) -> io::Result<StoreVersion> {
         let version = load(meta, data.clone())?;
+        let _changing = self.changing.read_recursive();
         if let (SnapshotData::Received(received), Some(directory)) = (&data, &self.directory)
             && let (Some(temporary), Some(LogId { index, .. })) = (&received.file, version.applied)
         {
@@ -204,6 +216,7 @@ impl Snapshots {
     /// Records a durable snapshot and removes the obsolete ones. A build that finishes after a
     /// later snapshot was installed is itself obsolete.
     fn retain(&self, index: u64, meta: SnapshotMeta, data: SnapshotData) {
+        let stamp = self.directory.as_ref().and_then(|it| Stamp::read(it, index).ok());
         let mut retained = self.lock();
         let before =
             retained.newest.as_ref().and_then(|(meta, _)| meta.last_log_id).map(|id| id.index);
@@ -220,6 +233,9 @@ impl Snapshots {
         let in_transfer: Vec<u64> = retained.in_transfer.iter().map(|(index, _)| *index).collect();
         let newest = index.max(before.unwrap_or_default());
         let older = retained.older;
+        retained.stamps.remove(&index);
+        retained.stamps.extend(stamp.map(|stamp| (index, stamp)));
+        retained.stamps.retain(|index, _| *index == newest || Some(*index) == older);
         drop(retained);
         if let Some(directory) = &self.directory {
             remove_obsolete_snapshots(directory, (newest, older), &in_transfer, &self.reclaimer);

@@ -27,7 +27,7 @@ const MAGIC: [u8; 8] = *b"PCNSNAP\n";
 const FORMAT_VERSION: u32 = 1;
 /// Header size in bytes: magic, format version, body length, metadata length, and a CRC-32 of those
 /// fields and the body.
-const HEADER_LEN: usize = 8 + 4 + 8 + 4 + CHECKSUM_LEN;
+pub(crate) const HEADER_LEN: usize = 8 + 4 + 8 + 4 + CHECKSUM_LEN;
 const CHECKSUM_LEN: usize = 4;
 /// Number of bytes written between syncs.
 const SYNC_INTERVAL_BYTES: usize = 1 << 20;

@@ -1,4 +1,4 @@
-//! A running server's handling of log files that the disk has damaged.
+//! A running server's handling of log files that the disk or another program has damaged.
 
 use std::{
     io,
@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::{LogStore, Shared, disk::Change, writer::Job};
-use crate::rt::{self, PlantedBug, channel::Notify};
+use crate::rt::{
+    self, PlantedBug,
+    channel::{Mutex, Notify},
+};
 
 /// The reads that have failed.
 #[derive(Debug, Default)]
@@ -16,6 +19,10 @@ pub(super) struct ReadFailures {
     /// Set if Raft was denied a damaged entry, which stops it.
     has_lost_entry: AtomicBool,
     occurred: Notify,
+    /// Set from the first sign of damage in a Raft file until all files are verified.
+    needs_scrub: AtomicBool,
+    /// Held while the files are verified and repaired.
+    scrubbing: Mutex<()>,
 }
 
 impl Shared {
@@ -58,6 +65,33 @@ impl LogStore {
     /// Returns `true` if an entry was damaged before this server had applied it.
     pub(crate) fn has_lost_entry(&self) -> bool {
         self.shared.read_failures.has_lost_entry.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn needs_scrub(&self) -> &AtomicBool {
+        &self.shared.read_failures.needs_scrub
+    }
+
+    pub(crate) fn scrub_lock(&self) -> &Mutex<()> {
+        &self.shared.read_failures.scrubbing
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.shared.disk.is_closed()
+    }
+
+    /// Returns `false` if a file may have been deleted or replaced. Blocks on file I/O.
+    pub(crate) fn probe(&self) -> bool {
+        self.shared.disk.probe()
+    }
+
+    /// Copies back the files that were deleted or replaced. Writes are rejected while that fails.
+    pub(crate) async fn relink(&self) -> io::Result<()> {
+        let shared = self.shared.clone();
+        if !rt::run_blocking(move || shared.disk.has_lost_name()).await.map_err(io::Error::other)? {
+            return Ok(());
+        }
+        self.shared.disk.request_relink();
+        self.send_and_wait(|done| Job::Commit { change: Change::Nothing, done }).await
     }
 
     /// Reads all segments from the disk, and returns their size.

@@ -7,6 +7,7 @@
 pub(super) mod folder;
 mod frame;
 mod legacy;
+mod lost;
 mod offline;
 mod opening;
 mod plan;
@@ -32,6 +33,7 @@ use crate::{
     types::{Entry, LogId},
 };
 use folder::{FsDirectory, LogDirectory, LogFileName, MemoryDirectory};
+use lost::Losses;
 use opening::{
     RESTORE_HINT, corruption_error, create_log, find_missing_segment, format_error, io_error, load,
 };
@@ -87,6 +89,7 @@ pub(crate) struct DiskLog {
     log: Mutex<Option<Log>>,
     reclaimer: Reclaimer<Arc<Segment>>,
     watermark: Watermark,
+    losses: Losses,
     /// `true` if the log did not exist and was created when opened.
     is_new: bool,
 }
@@ -160,7 +163,8 @@ impl DiskLog {
         let log = Mutex::new(Some(log));
         let reclaimer = Reclaimer::default();
         let watermark = Watermark::default();
-        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, is_new })
+        let losses = Losses::default();
+        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, losses, is_new })
     }
 
     /// Recovers the log's state at startup. `snapshot` is the index of the latest snapshot. Fails
@@ -246,8 +250,9 @@ impl DiskLog {
     ///
     /// An `InvalidData` error from this function is permanent and must not be retried.
     pub(crate) fn reopen(&self, on_disk: u64) -> io::Result<()> {
-        let log = self.log()?;
+        let mut log = self.log()?;
         log.current.file.drop_page_cache();
+        self.relink(&mut log)?;
         let reloaded = load(&log.folder, &self.name).map_err(|error| match error {
             OpenError::Io { source, .. } => source,
             error => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
@@ -259,10 +264,12 @@ impl DiskLog {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        if let Some(slot) = &mut *self.lock() {
-            *slot = reloaded.unwrap_or(log);
-        }
+        self.publish(reloaded.unwrap_or(log));
         Ok(())
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.lock().is_none()
     }
 
     pub(super) fn moved_to(&self, path: &Path) {
@@ -288,6 +295,11 @@ impl DiskLog {
     pub(super) fn commit(&self, changes: &[Change]) -> io::Result<()> {
         let mut log = self.log()?;
         let plan = CommitPlan::new(changes, log.next_index());
+        let rotates = plan.new_segment_at.is_some() || log.current.end >= self.segment_bytes;
+        // A rotation renames `raft.db`, which must therefore be this log's.
+        if self.losses.take_suspicion() || rotates {
+            self.relink(&mut log)?;
+        }
         if log.has_trailing_bytes {
             // Remove the trailing bytes first. Otherwise part of an old frame could remain after a
             // shorter new frame.
@@ -296,7 +308,7 @@ impl DiskLog {
         // Update the metadata before rotating: a segment that starts after purged entries must
         // record the purge.
         log.metadata.extend(plan.metadata.iter().map(|(row, data)| (*row, (*data).into())));
-        if plan.new_segment_at.is_some() || log.current.end >= self.segment_bytes {
+        if rotates {
             log.rotate(plan.new_segment_at)?;
         }
         let frame = log.current.encode_frame(plan.items())?;
@@ -309,9 +321,7 @@ impl DiskLog {
         log.has_trailing_bytes = false;
         self.watermark.advance(&log);
         let removed = log.remove_purged_segments();
-        if let Some(slot) = &mut *self.lock() {
-            *slot = log;
-        }
+        self.publish(log);
         removed.into_iter().for_each(|segment| self.reclaimer.free(segment));
         Ok(())
     }
@@ -327,6 +337,13 @@ impl DiskLog {
         if let Some(log) = closed_log {
             log.current.trim();
             log.folder.unlock();
+        }
+    }
+
+    /// Replaces the index, unless the log is closed.
+    fn publish(&self, log: Log) {
+        if let Some(slot) = &mut *self.lock() {
+            *slot = log;
         }
     }
 

@@ -7,6 +7,8 @@ use std::{
     sync::atomic::Ordering,
 };
 
+use durable_file::{Mode, mirror};
+
 use super::{
     FILE_PREFIX, SnapshotData, Snapshots, UNCONFIRMED_MARKER, integrity::verify_file,
     list_snapshots, snapshot_path,
@@ -29,13 +31,13 @@ impl Snapshots {
     /// Replaces that record atomically and durably. Blocks on file I/O.
     pub(crate) fn write_divergence(&self, record: &[u8]) -> io::Result<()> {
         let Some(path) = self.record_path() else { return Ok(()) };
-        durable_file::replace(&path, record, durable_file::Mode::Private)
+        mirror::replace(&path, record, Mode::Private)
     }
 
     /// Empties the record, which then stands for a quarantine and fits on a full disk.
     pub(crate) fn write_empty_divergence(&self) -> io::Result<()> {
         let Some(path) = self.record_path() else { return Ok(()) };
-        File::create(&path)?.sync_all()?;
+        mirror::change(&path, Some((&[], Mode::Private)), || File::create(&path)?.sync_all())?;
         snapshot_file::sync_directory(&path)
     }
 
@@ -65,9 +67,9 @@ impl Snapshots {
     pub(crate) fn set_unconfirmed_copy(&self, is_unconfirmed: bool) -> io::Result<()> {
         if let Some(path) = self.directory.as_ref().map(|it| it.join(UNCONFIRMED_MARKER)) {
             if is_unconfirmed {
-                durable_file::replace(&path, &[], durable_file::Mode::Private)?;
-            } else if path.try_exists()? {
-                fs::remove_file(&path)?;
+                mirror::replace(&path, &[], Mode::Private)?;
+            } else {
+                mirror::remove(&path)?;
             }
         }
         self.is_unconfirmed_copy.store(is_unconfirmed, Ordering::SeqCst);
@@ -84,6 +86,7 @@ impl Snapshots {
         {
             verify_file(&temporary.path)?;
         }
+        let _changing = self.changing.read_recursive();
         self.install(&version.meta(), staged)?;
         let Some((directory, saved)) = self.directory.as_ref().zip(version.applied) else {
             return Ok(());

@@ -49,6 +49,7 @@ impl Snapshots {
     /// Reads the retained files from the disk, and returns their size. Blocks on file I/O.
     pub(crate) fn verify(&self) -> io::Result<u64> {
         let Some(directory) = &self.directory else { return Ok(0) };
+        self.probe()?;
         let mut total = 0;
         for index in self.retained_indexes().into_iter().flatten() {
             let path = snapshot_path(directory, index);
@@ -64,7 +65,7 @@ impl Snapshots {
         Ok(total)
     }
 
-    fn retained_indexes(&self) -> [Option<u64>; 2] {
+    pub(super) fn retained_indexes(&self) -> [Option<u64>; 2] {
         let retained = self.lock();
         let newest = retained.newest.as_ref().and_then(|(meta, _)| meta.last_log_id);
         [newest.map(|id| id.index), retained.older]

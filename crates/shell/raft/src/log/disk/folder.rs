@@ -12,7 +12,12 @@ use std::{
     time::Duration,
 };
 
+use durable_file::Volume;
 use parking_lot::{Mutex, MutexGuard};
+
+use crate::kept;
+
+mod relink;
 
 /// Identifier of a log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +67,32 @@ pub(crate) trait LogDirectory: fmt::Debug + Send + Sync {
     /// Returns the numbers of the older segments, in any order.
     fn older_segments(&self) -> io::Result<Vec<u64>>;
 
+    /// Returns `false` if `name` is missing, or is another file than `file`.
+    fn is_linked(&self, _name: LogFileName, _file: &dyn RandomAccessFile) -> bool {
+        true
+    }
+
+    /// Creates the directory again if it was deleted. `file` is one of its open files.
+    fn recreate(&self, _file: &dyn RandomAccessFile) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Durably makes a copy of the first `length` bytes of `segment` the file `name`, and records
+    /// the damage. Any other file of that name is set aside.
+    fn relink(
+        &self,
+        _name: LogFileName,
+        _segment: &dyn RandomAccessFile,
+        _length: u64,
+    ) -> io::Result<Arc<dyn RandomAccessFile>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Moves a file that is not part of the log to where no start reads it.
+    fn set_aside(&self, _name: LogFileName) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Takes the new path of the active segment, after the directory was renamed.
     fn moved_to(&self, _path: &Path) {}
 
@@ -86,6 +117,11 @@ pub(crate) trait RandomAccessFile: fmt::Debug + Send + Sync {
 
     fn sync(&self) -> io::Result<()>;
 
+    /// Returns the metadata of a file in a real file system.
+    fn metadata(&self) -> Option<fs::Metadata> {
+        None
+    }
+
     /// Extends the file with zeros to the end of `range`, where supported. Existing data is
     /// preserved.
     fn preallocate(&self, _range: Range<u64>) {}
@@ -105,6 +141,8 @@ pub(super) struct FsDirectory {
     /// The path of [`LogFileName::Current`].
     path: Mutex<PathBuf>,
     locks: Mutex<Locks>,
+    /// The file system on which the log was opened.
+    volume: Volume,
 }
 
 /// File handles that hold the inter-process locks. A lock belongs to one open file description, so
@@ -117,7 +155,8 @@ struct Locks {
 
 impl FsDirectory {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: Mutex::new(path.into()), locks: Mutex::default() }
+        let volume = Volume::of(path.parent().unwrap_or(path));
+        Self { path: Mutex::new(path.into()), locks: Mutex::default(), volume }
     }
 
     fn path(&self, name: LogFileName) -> PathBuf {
@@ -127,6 +166,10 @@ impl FsDirectory {
     fn locks(&self) -> MutexGuard<'_, Locks> {
         self.locks.lock()
     }
+}
+
+fn is_same_file(a: &fs::Metadata, b: &fs::Metadata) -> bool {
+    (a.dev(), a.ino()) == (b.dev(), b.ino())
 }
 
 fn lock(file: &File) -> io::Result<()> {
@@ -213,6 +256,30 @@ impl LogDirectory for FsDirectory {
         Ok(numbers)
     }
 
+    fn is_linked(&self, name: LogFileName, file: &dyn RandomAccessFile) -> bool {
+        match fs::metadata(self.path(name)) {
+            Ok(found) => file.metadata().is_none_or(|open| is_same_file(&found, &open)),
+            Err(error) => !durable_file::is_missing(&error),
+        }
+    }
+
+    fn recreate(&self, file: &dyn RandomAccessFile) -> io::Result<()> {
+        self.recreate_directory(file)
+    }
+
+    fn relink(
+        &self,
+        name: LogFileName,
+        segment: &dyn RandomAccessFile,
+        length: u64,
+    ) -> io::Result<Arc<dyn RandomAccessFile>> {
+        Ok(Arc::new(LogFile(self.install_copy(name, segment, length)?)))
+    }
+
+    fn set_aside(&self, name: LogFileName) -> io::Result<()> {
+        kept::set_aside_foreign(&self.path(name))
+    }
+
     fn moved_to(&self, path: &Path) {
         *self.path.lock() = path.into();
     }
@@ -251,6 +318,10 @@ impl RandomAccessFile for LogFile {
     fn sync(&self) -> io::Result<()> {
         fail::fail_point!("raft-file-sync", |_| Err(io::ErrorKind::Other.into()));
         self.0.sync_data()
+    }
+
+    fn metadata(&self) -> Option<fs::Metadata> {
+        self.0.metadata().ok()
     }
 
     /// Writes the zeros. `fallocate` only reserves blocks, so the first sync of each block would

@@ -78,6 +78,13 @@ fn checksum(salt: u64, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
+/// Returns the number of the frame at `offset`, without verifying the frame.
+pub(super) fn number_at(file: &dyn RandomAccessFile, offset: u64) -> io::Result<u64> {
+    let mut header = [0; HEADER_LEN];
+    file.read(offset, &mut header)?;
+    Ok(u64_at(&header, 8).unwrap_or_default())
+}
+
 /// Sequential reader for the frames of a segment.
 #[derive(Debug)]
 pub(super) struct FrameReader<'f> {

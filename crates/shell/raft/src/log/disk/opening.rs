@@ -15,6 +15,10 @@ use crate::{error::OpenError, rt, stored};
 pub(super) const RESTORE_HINT: &str = "restore the data directory from a backup, or move its raft subdirectory elsewhere to start \
      with empty state";
 
+/// Recovery hint for a gap in the active segment.
+const GAP_HINT: &str = "to start a cluster's only server without the later writes, copy the raft directory elsewhere, run `truncate -s OFFSET raft.db` \
+     in the original with that offset, and remove its raft.db.watermark; or restore the data directory from a backup";
+
 /// Free disk space required to create a log, in bytes.
 const MIN_FREE_BYTES: usize = 256 << 10;
 
@@ -156,6 +160,12 @@ fn segment_open_error(path: &Path, error: SegmentError) -> OpenError {
                 "it uses Raft log format {format}, which this release does not support; run the newer release, or if none has run here, see docs/operations/recovery.md"
             );
             OpenError::Corrupt { path: path.into(), reason: cause }
+        }
+        SegmentError::Gap { offset, next_index } => {
+            let cause = format!(
+                "it is corrupt at offset {offset}, before entry {next_index}, as in a file copy of a running server"
+            );
+            OpenError::Damaged { path: path.into(), cause, remedy: GAP_HINT }
         }
         SegmentError::BadMagic | SegmentError::Corrupt => {
             corruption_error(path, "it is corrupt or not a Raft log".into())

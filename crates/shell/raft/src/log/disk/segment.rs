@@ -32,6 +32,9 @@ const FRAME_CAPACITY: usize = 8 << 10;
 /// The log's metadata records.
 pub(super) type MetadataRecords = BTreeMap<MetadataKey, Arc<[u8]>>;
 
+/// The offset and the number of a frame.
+pub(super) type FramePosition = (u64, u64);
+
 /// An open, indexed segment.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
@@ -45,6 +48,7 @@ pub(super) struct Segment {
     /// Offset of the end of the last frame.
     pub(super) end: u64,
     pub(super) next_frame: u64,
+    pub(super) last_frame: FramePosition,
     /// End offset of the preallocated space.
     allocated: u64,
     /// Sparse index of `(entry index, offset, frame number)`.
@@ -60,6 +64,12 @@ pub(super) enum SegmentError {
     UnsupportedFormat(u32),
     /// The header, or a frame other than the last one, is corrupt.
     Corrupt,
+    /// The active segment has intact frames up to `offset` and after it, but none there.
+    Gap {
+        offset: u64,
+        /// Index of the first entry that cannot be read.
+        next_index: u64,
+    },
     Io(io::Error),
 }
 
@@ -101,6 +111,7 @@ impl Segment {
             entries: first..first,
             end: bytes.len() as u64,
             next_frame: first_frame + 1,
+            last_frame: (HEADER_LEN as u64, first_frame),
             allocated: 0,
             seek_points: vec![(first, HEADER_LEN as u64, first_frame)],
         })
@@ -143,6 +154,7 @@ impl Segment {
             entries: first..first,
             end: HEADER_LEN as u64,
             next_frame: first_frame,
+            last_frame: (HEADER_LEN as u64, first_frame),
             allocated: 0,
             seek_points: Vec::new(),
         };
@@ -161,8 +173,11 @@ impl Segment {
         // The first frame is synced before the file is renamed, so it must exist.
         let is_truncated = segment.next_frame == first_frame
             || until.is_some_and(|until| segment.next_frame != until);
-        if is_truncated || (until.is_none() && frames.has_later_frame()?) {
+        if is_truncated {
             return Err(SegmentError::Corrupt);
+        }
+        if until.is_none() && frames.has_later_frame()? {
+            return Err(SegmentError::Gap { offset: segment.end, next_index: segment.entries.end });
         }
         Ok(segment)
     }
@@ -170,13 +185,8 @@ impl Segment {
     /// Checks the header and every frame. Frames that are appended meanwhile are not read.
     pub(super) fn verify(&self) -> io::Result<()> {
         self.file.drop_clean_pages();
-        let first_frame = self.first_frame().unwrap_or_default();
-        let mut stored = [0; HEADER_LEN];
-        self.file.read(0, &mut stored)?;
-        if stored[..] != header([self.number, self.salt, self.entries.start, first_frame]) {
-            return Err(io::Error::other("its header is corrupt"));
-        }
-        let start = (HEADER_LEN as u64, first_frame);
+        self.verify_header()?;
+        let start = (HEADER_LEN as u64, self.first_frame().unwrap_or_default());
         let mut frames = FrameReader::new(&*self.file, self.salt, start, self.end);
         while frames.number < self.next_frame {
             if frames.next()?.is_none() {
@@ -184,6 +194,34 @@ impl Segment {
             }
         }
         Ok(())
+    }
+
+    /// Checks the header, the length, and that the last frame and an `earlier` one begin where they
+    /// were written.
+    pub(super) fn probe(&self, earlier: Option<FramePosition>) -> io::Result<()> {
+        self.verify_header()?;
+        for (offset, number) in earlier.into_iter().chain([self.last_frame]) {
+            if frame::number_at(&*self.file, offset)? != number {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+        }
+        self.file.read(self.end - 1, &mut [0])
+    }
+
+    fn verify_header(&self) -> io::Result<()> {
+        let first_frame = self.first_frame().unwrap_or_default();
+        let mut stored = [0; HEADER_LEN];
+        self.file.read(0, &mut stored)?;
+        if stored[..] != header([self.number, self.salt, self.entries.start, first_frame]) {
+            return Err(io::Error::other("its header is corrupt"));
+        }
+        Ok(())
+    }
+
+    /// Continues in a copy of the file that ends with the last frame.
+    pub(super) fn replace_file(&mut self, copy: Arc<dyn RandomAccessFile>) {
+        self.file = copy;
+        self.allocated = 0;
     }
 
     /// Returns the number of the first frame.
@@ -232,6 +270,7 @@ impl Segment {
             self.seek_points.push((self.entries.end, self.end, self.next_frame));
         }
         self.entries.end += entries;
+        self.last_frame = (self.end, self.next_frame);
         (self.end, self.next_frame) = (end, next_frame);
     }
 

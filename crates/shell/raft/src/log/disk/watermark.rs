@@ -13,12 +13,13 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use failures::Failure;
+use parking_lot::Mutex;
 
 use super::{
     Log,
@@ -34,7 +35,7 @@ const FILE_LEN: usize = 20;
 /// Writer for the watermark file. The file is created by the first commit.
 #[derive(Debug, Default)]
 pub(super) struct Watermark {
-    file: OnceLock<Arc<dyn RandomAccessFile>>,
+    file: Mutex<Option<Arc<dyn RandomAccessFile>>>,
     /// `true` if the last write failed.
     is_failing: AtomicBool,
 }
@@ -53,13 +54,27 @@ impl Watermark {
         }
     }
 
+    /// Returns `false` if the open file was deleted or replaced.
+    pub(super) fn is_linked(&self, folder: &dyn LogDirectory) -> bool {
+        let file = self.file.lock().clone();
+        file.is_none_or(|file| folder.is_linked(LogFileName::Watermark, &*file))
+    }
+
+    /// Like [`Self::advance`], but writes the file that has the name now.
+    pub(super) fn reopen(&self, log: &Log) {
+        *self.file.lock() = None;
+        self.advance(log);
+    }
+
     fn write(&self, folder: &dyn LogDirectory, bytes: &[u8]) -> io::Result<()> {
-        if let Some(file) = self.file.get() {
+        let open = self.file.lock().clone();
+        if let Some(file) = open {
             return file.write(0, bytes);
         }
         let found = folder.open(LogFileName::Watermark)?;
         let file = found.map_or_else(|| folder.create(LogFileName::Watermark), Ok)?;
-        self.file.get_or_init(|| file).write(0, bytes)
+        *self.file.lock() = Some(file.clone());
+        file.write(0, bytes)
     }
 }
 
