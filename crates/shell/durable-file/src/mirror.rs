@@ -7,10 +7,13 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     fs, io,
     ops::Bound,
-    os::unix::fs::{MetadataExt, PermissionsExt},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, PermissionsExt},
+    },
     path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
@@ -66,6 +69,7 @@ pub enum Coverage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
     Deleted,
+    DeletedWithDirectory,
     Replaced,
 }
 
@@ -111,8 +115,8 @@ pub fn change<T, E>(
 pub fn adopt(path: &Path) {
     let Some((mirror, (parent, name))) = Mirror::containing(path).zip(split(path)) else { return };
     let mut directories = mirror.directories.lock();
-    let directory = directories.entry(parent.clone()).or_default();
-    if let Entry::Vacant(entry) = directory.files.entry(name)
+    let directory = directories.entry(parent.into()).or_default();
+    if let Entry::Vacant(entry) = directory.files.entry(name.into())
         && let Some(found) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file)
         && let Ok(bytes) = fs::read(path)
     {
@@ -129,8 +133,11 @@ pub fn require_directory(path: &Path) {
     }
 }
 
-fn split(path: &Path) -> Option<(OsString, OsString)> {
-    Some((path.parent()?.into(), path.file_name()?.into()))
+/// Returns the directory and the name. Each registration gets here, so this avoids parsing the path.
+fn split(path: &Path) -> Option<(&OsStr, &OsStr)> {
+    let bytes = path.as_os_str().as_bytes();
+    let (parent, name) = bytes.split_at(bytes.iter().rposition(|byte| *byte == b'/')?);
+    Some((OsStr::from_bytes(parent), OsStr::from_bytes(&name[1..])))
 }
 
 fn stamp(file: &fs::Metadata) -> Stamp {
@@ -150,7 +157,13 @@ impl Mirror {
     }
 
     fn containing(path: &Path) -> Option<Arc<Self>> {
-        MIRRORS.lock().iter().rev().filter_map(Weak::upgrade).find(|it| path.starts_with(&it.root))
+        MIRRORS.lock().iter().rev().filter_map(Weak::upgrade).find(|it| it.contains(path))
+    }
+
+    fn contains(&self, path: &Path) -> bool {
+        let root = self.root.as_os_str().as_bytes();
+        let rest = path.as_os_str().as_bytes().strip_prefix(root);
+        rest.is_some_and(|rest| root.ends_with(b"/") || rest.starts_with(b"/"))
     }
 
     /// Creates the root again if it was deleted.
@@ -168,10 +181,8 @@ impl Mirror {
     fn set(&self, path: &Path, content: Option<Content>) -> Option<Content> {
         let (parent, name) = split(path)?;
         let mut directories = self.directories.lock();
-        match content {
-            Some(content) => directories.entry(parent).or_default().files.insert(name, content),
-            None => directories.get_mut(&parent)?.files.remove(&name),
-        }
+        let Some(content) = content else { return directories.get_mut(parent)?.files.remove(name) };
+        directories.entry(parent.into()).or_default().files.insert(name.into(), content)
     }
 
     /// Finds the deleted and replaced files, and rewrites those that `may_rewrite` accepts. That
@@ -196,7 +207,8 @@ impl Mirror {
             });
             let (is_required, mode, names) = listed.unwrap_or_default();
             let path = Path::new(&parent);
-            if is_required && !path.is_dir() {
+            let is_deleted = !path.is_dir();
+            if is_required && is_deleted {
                 let rewritten = may_rewrite(path, Damage::Deleted)
                     .then(|| self.recreate_root().and_then(|()| create_directories(path)));
                 losses.push(Loss { path: path.into(), damage: Damage::Deleted, rewritten });
@@ -208,6 +220,7 @@ impl Mirror {
                 let Some(content) = content else { continue };
                 let path = path.join(name);
                 if let Some(damage) = content.compare(&path) {
+                    let damage = if is_deleted { Damage::DeletedWithDirectory } else { damage };
                     let rewritten =
                         may_rewrite(&path, damage).then(|| self.rewrite(&path, content, mode));
                     losses.push(Loss { path, damage, rewritten });
@@ -314,7 +327,8 @@ mod tests {
         assert_eq!(repair(&mirror, Coverage::Sample), []);
         require_directory(&empty);
         fs::remove_dir_all(&root).unwrap();
-        assert_eq!(repair(&mirror, Coverage::Sample), [Damage::Deleted; 3]);
+        let lost = [Damage::DeletedWithDirectory, Damage::DeletedWithDirectory, Damage::Deleted];
+        assert_eq!(repair(&mirror, Coverage::Sample), lost);
         assert!(empty.is_dir());
         for (path, bytes, mode) in [(&written, b"one", 0o600), (&adopted, b"two", 0o640)] {
             assert_eq!(fs::metadata(path).unwrap().mode() & 0o777, mode);

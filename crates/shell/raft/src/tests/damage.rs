@@ -212,6 +212,8 @@ async fn writes_are_rejected_while_the_log_cannot_be_rewritten() {
         assert!(matches!(error, ProposeError::Failed { .. }), "{error}");
         if other.is_none() {
             fs::remove_file(&raft).unwrap();
+        } else {
+            assert_eq!(fs::read_dir(&raft).unwrap().count(), 1, "the other log must not change");
         }
         drop(other);
         cluster.run_for(5_000).await;

@@ -72,7 +72,8 @@ pub(crate) trait LogDirectory: fmt::Debug + Send + Sync {
         true
     }
 
-    /// Creates the directory again if it was deleted. `file` is one of its open files.
+    /// Creates the directory again if it was deleted. `file` is one of its open files. Fails if
+    /// another process now has its log there.
     fn recreate(&self, _file: &dyn RandomAccessFile) -> io::Result<()> {
         Ok(())
     }

@@ -24,7 +24,8 @@ impl FsDirectory {
         if file.metadata().is_none_or(|file| file.nlink() > 0) {
             self.volume.require_at(directory)?;
         }
-        durable_file::create_directories(directory)
+        durable_file::create_directories(directory)?;
+        if current.try_exists()? { self.require_unused(&current) } else { Ok(()) }
     }
 
     pub(super) fn install_copy(
@@ -35,9 +36,6 @@ impl FsDirectory {
     ) -> io::Result<Arc<File>> {
         let path = self.path(name);
         let is_replaced = path.try_exists()?;
-        if is_replaced && name == LogFileName::Current {
-            self.require_unused(&path)?;
-        }
         let unfinished = self.path(LogFileName::Current).with_extension(COPY_EXTENSION);
         let install = || {
             let copy = write_copy(&unfinished, segment, length)?;
