@@ -1,4 +1,5 @@
-//! The recovery of servers with damaged Raft files, in a cluster from `cluster init`.
+//! The recovery of servers with damaged Raft files, and of hosts whose files are deleted while they
+//! run, in a cluster from `cluster init`.
 
 use std::{fs, thread};
 
@@ -71,5 +72,45 @@ fn servers_recover_also_after_a_new_gossip_key_and_doctor_is_ok_again() {
             s1.eventually(&format!("consul keyring {flag} {NEW_KEY} && echo done"), "done");
         }
         assert_recovers(&s3, &start_agent(&s3), &s1);
+    });
+}
+
+#[test]
+fn hosts_whose_data_directories_are_deleted_restart_with_their_keys_and_tokens() {
+    hosts::test(|network| {
+        let [s1, web] = network.hosts(["s1", "web"]);
+        s1.init("-https");
+        web.join(&s1.run("consul cluster token create -service web").join_tokens()[0]);
+        s1.ok("consul kv put key acknowledged");
+        for node in ["s1", "web"] {
+            s1.ok(&format!("consul cluster rotate-tokens {node}"));
+        }
+        s1.ok("consul cluster rotate-ca");
+        for flag in ["-install", "-use"] {
+            s1.eventually(&format!("consul keyring {flag} {NEW_KEY} && echo done"), "done");
+        }
+        // Not all of these are in memory, or needed.
+        let list = "find . -type f | grep -vE 'backups/|raft/(snap|raft.db.|dam)|mesh-state|setup.lock|state/' | sort";
+        let lists = [&s1, &web].map(|host| {
+            let line = format!("cd {} && {list}", host.data_dir().display());
+            let files = host.ok(&line);
+            host.ok(&format!("mv {} deleted && rm -r deleted", host.data_dir().display()));
+            (host, line, files)
+        });
+        for (host, line, files) in lists {
+            for file in files.lines() {
+                host.eventually(&line, file);
+            }
+        }
+        s1.eventually(&format!("ls {}/raft", s1.data_dir().display()), "damaged.txt");
+        for host in [&s1, &web] {
+            host.kill();
+            start_agent(host);
+        }
+        s1.eventually("consul kv get key", "acknowledged");
+        s1.wait_for_finding(DOCTOR, 0, "server.files-damaged", "raft/damaged.txt on s1");
+        fs::remove_file(s1.data_dir().join("raft/damaged.txt")).unwrap();
+        s1.ok("consul cluster rotate-tokens web");
+        s1.eventually("consul doctor", HEALTHY);
     });
 }

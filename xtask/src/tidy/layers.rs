@@ -94,6 +94,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "checks",
             "proxy-config",
             "failures",
+            "durable-file",
         ],
     ),
     (

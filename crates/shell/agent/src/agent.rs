@@ -13,6 +13,7 @@ mod damaged_files;
 pub(crate) mod diagnosis;
 mod dial_relay;
 pub(crate) mod event_delivery;
+mod file_checks;
 mod followed_cluster;
 pub(crate) mod https;
 pub(crate) mod keyring;
@@ -53,7 +54,7 @@ use crate::{
         dns::DnsServer, grpc::availability::Availability, rate_limiter::RateLimiter,
         socket_files::SocketFiles,
     },
-    storage::data_dir::DataDir,
+    storage::lost_files::LostFiles,
     tls::loaded::Certificates,
     xds_access::XdsAccess,
 };
@@ -78,7 +79,7 @@ struct Shared {
     args: AgentArgs,
     node_id: String,
     /// Data directory lock, held until all writers have stopped.
-    data_dir: Mutex<Option<DataDir>>,
+    data_dir: Mutex<Option<LostFiles>>,
     /// Unix socket files of the API, removed on shutdown.
     socket_files: Mutex<Option<SocketFiles>>,
     node: ClusterNode,

@@ -7,5 +7,6 @@ pub(crate) mod datacenter;
 pub(crate) mod keyrings;
 pub(crate) mod known_voters;
 pub(crate) mod last_seen;
+pub(crate) mod lost_files;
 pub(crate) mod node_id;
 pub(crate) mod small_file;

@@ -57,6 +57,7 @@ failures! {
     Audit: Ending::Cleared,
     Telemetry: Ending::Cleared,
     Storage: Ending::Cleared,
+    LostFile: Ending::Cleared,
     AutoEncrypt: Ending::Cleared,
     Leaf: Ending::Cleared,
     Proxy: Ending::Silence,

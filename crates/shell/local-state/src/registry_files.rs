@@ -4,6 +4,8 @@
 //! so a crash leaves the old or the new version. Services are written after their checks and
 //! removed before them. A crash can therefore leave a check without its service (dropped on load),
 //! but never a service without its checks (which would count as healthy).
+//!
+//! The synced files are in the data directory's [`mirror`], which rewrites lost ones.
 
 mod file_name;
 mod load;
@@ -16,6 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use durable_file::{Mode, mirror};
 use model::agent::ScopedId;
 
 use self::file_name::NAMESPACES_DIR;
@@ -80,6 +83,7 @@ impl RegistryFiles {
                 created.map_err(|reason| store_error("create", directory, reason))?;
                 sync_directory(directory)?;
             }
+            mirror::require_directory(&nested);
         }
         Ok(store)
     }
@@ -99,9 +103,8 @@ impl RegistryFiles {
             }
             return Err(error);
         }
-        for (path, _) in &file_ops.puts {
-            fs::rename(temp_path(path), path)
-                .map_err(|reason| store_error("replace", path, reason))?;
+        for (path, bytes) in &file_ops.puts {
+            rename_temp(path, bytes)?;
             directories.extend(path.parent());
         }
         for path in &file_ops.removals {
@@ -160,8 +163,14 @@ pub(crate) fn replace_unsynced(path: &Path, bytes: &[u8]) -> Result<(), StoreErr
 /// Replaces one file atomically and durably.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     write_temp(path, bytes)?;
-    fs::rename(temp_path(path), path).map_err(|reason| store_error("replace", path, reason))?;
+    rename_temp(path, bytes)?;
     path.parent().map_or(Ok(()), sync_directory)
+}
+
+/// Replaces a file with its temporary file, which holds `bytes`.
+fn rename_temp(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    mirror::change(path, Some((bytes, Mode::Private)), || fs::rename(temp_path(path), path))
+        .map_err(|reason| store_error("replace", path, reason))
 }
 
 fn map_encode_error(
@@ -196,11 +205,11 @@ fn write_file(path: &Path, bytes: &[u8], sync: bool) -> Result<(), StoreError> {
 
 /// Removes a file. Returns `false` if it did not exist.
 fn remove_if_exists(path: &Path) -> Result<bool, StoreError> {
-    match fs::remove_file(path) {
+    mirror::change(path, None, || match fs::remove_file(path) {
         Ok(()) => Ok(true),
         Err(reason) if reason.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(reason) => Err(store_error("remove", path, reason)),
-    }
+    })
 }
 
 fn sync_directory(path: &Path) -> Result<(), StoreError> {

@@ -305,6 +305,36 @@ fn removed_server_returns_after_a_wipe_but_not_after_damage() {
 }
 
 #[test]
+fn servers_whose_volumes_are_exchanged_and_exchanged_back_form_one_cluster() {
+    let scratch = Scratch::new("exchanged-volumes").unwrap();
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, "");
+    let [first, second, third] = SERVERS;
+    for key in ["exchanged", "restored"] {
+        dc.kill(first);
+        dc.kill(second);
+        let paths = [dc.data_dir(first), dc.data_dir(second), scratch.path("volume")];
+        for (from, to) in [(0, 2), (1, 0), (2, 1)] {
+            fs::rename(&paths[from], &paths[to]).unwrap();
+        }
+        dc.launch(first);
+        dc.launch(second);
+        dc.wait("the third server knows the current node IDs, and has a leader", || {
+            let members = dc.agent(third).request_json("GET", "/v1/agent/members", "")?;
+            for member in members.as_array().ok_or("no members")? {
+                let file = dc.data_dir(member["Name"].as_str().unwrap()).join("node-id");
+                if member["Status"] != 1
+                    || member["Tags"]["id"] != fs::read_to_string(file).unwrap()
+                {
+                    return Err(member.to_string());
+                }
+            }
+            dc.agent(third).request_json("PUT", &format!("/v1/kv/{key}"), "x")
+        });
+    }
+    wait_until_whole(&dc, &["exchanged", "restored"]);
+}
+
+#[test]
 fn cluster_of_two_and_a_newer_format_are_not_recovered() {
     let scratch = Scratch::new("damaged-refused").unwrap();
     let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, "");

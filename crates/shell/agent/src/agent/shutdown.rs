@@ -1,8 +1,9 @@
 //! Leaves the cluster and stops the agent.
 
+use durable_file::mirror::Coverage;
 use futures_util::future::BoxFuture;
 
-use super::Agent;
+use super::{Agent, file_checks};
 
 impl Agent {
     /// Leaves the cluster while the listeners still serve. Concurrent and later calls wait for the
@@ -47,6 +48,7 @@ impl Agent {
             self.shared.tasks.wait().await;
             self.shared.audit.close().await;
             self.shared.node.shutdown().await;
+            file_checks::run(self, Coverage::All).await;
             *self.shared.data_dir.lock() = None;
         })
     }

@@ -23,7 +23,7 @@ use tonic::service::Routes;
 use super::{
     Agent, Shared, background,
     cluster_node::ClusterNode,
-    damaged_files,
+    damaged_files, file_checks,
     options::{dns_settings, local_settings},
 };
 use crate::{
@@ -44,7 +44,9 @@ use crate::{
     node_partitions::FormerPartitions,
     storage::{
         data_dir::{DataDir, explain_bind_error},
-        last_seen, node_id,
+        last_seen,
+        lost_files::LostFiles,
+        node_id,
     },
     tls::{loaded::Certificates, rpc::RpcTls},
     xds_access::XdsAccess,
@@ -137,7 +139,8 @@ fn start_once(
         node.doctor.attach(&agent);
         background::spawn_agent_ca(&agent, managed);
         super::diagnosis::doctor::stored_data::check_at_startup(&agent);
-        *agent.shared.data_dir.lock() = data_dir_lock;
+        *agent.shared.data_dir.lock() =
+            data_dir_lock.map(|it| LostFiles::new(it, agent.startup_config()));
         *agent.shared.socket_files.lock() = Some(socket_files);
         if let Err(error) = start_local_state(&agent, definitions).await {
             agent.shutdown().await;
@@ -157,6 +160,7 @@ fn start_once(
         background::spawn_token_rotation(&agent);
         background::spawn_last_seen_updates(&agent);
         damaged_files::spawn_voter_updates(&agent);
+        file_checks::spawn(&agent);
         background::spawn_coordinate_updates(&agent);
         background::spawn_proxy_reports(&agent);
         background::spawn_backups(&agent);

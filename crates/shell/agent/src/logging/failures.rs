@@ -137,6 +137,7 @@ const fn describe(failure: Failure) -> (Code, &'static str) {
         Failure::Audit => (Code::FailureAudit, "drops lines of its audit log"),
         Failure::Telemetry => (Code::FailureTelemetry, "cannot send its metrics"),
         Failure::Storage => (Code::FailureStorage, "cannot write a file in its data_dir"),
+        Failure::LostFile => (Code::FailureLostFile, "has lost a file that its next start needs"),
         Failure::AutoEncrypt => {
             (Code::FailureAutoEncrypt, "cannot obtain its certificate from the servers")
         }

@@ -71,7 +71,7 @@ impl SecretStore for SecretFile {
         let path = self.0.lock();
         let Some(ClusterSecret { value, is_enforced }) = secret else {
             let failed = |error| format!("failed to delete {}: {error}", path.display());
-            return std::fs::remove_file(&*path).map_err(failed);
+            return durable_file::mirror::remove(&path).map_err(failed);
         };
         let stage = if *is_enforced { ENFORCED } else { PROPOSED };
         let text = format!("{stage} {}\n", value.expose());

@@ -4,9 +4,12 @@
 use std::{
     fs::{DirBuilder, File, TryLockError},
     io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::Path,
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::Arc,
 };
+
+use durable_file::mirror::Mirror;
 
 use crate::StartError;
 
@@ -14,10 +17,12 @@ const LOCK_FILE: &str = "agent.lock";
 /// Maximum length of a process ID, in digits.
 const MAX_PID_DIGITS: u64 = 20;
 
-/// The lock on a data directory, released on drop.
+/// The lock on a data directory, released on drop, and the mirror of its small files.
 #[derive(Debug)]
 pub(crate) struct DataDir {
-    _lock: File,
+    lock: File,
+    directory: PathBuf,
+    pub(crate) mirror: Arc<Mirror>,
 }
 
 impl DataDir {
@@ -28,6 +33,34 @@ impl DataDir {
     ///
     /// Fails if the directory cannot be created or written, or another agent holds the lock.
     pub(crate) fn acquire(directory: &Path) -> Result<Self, StartError> {
+        let lock = Self::lock(directory)?;
+        // This file describes the previous holder of the lock, and rarely exists.
+        let _ = std::fs::remove_file(directory.join(model::agent_ca::DAMAGE_FILE));
+        Ok(Self { lock, directory: directory.to_owned(), mirror: Mirror::new(directory) })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Locks the directory again if the lock file was deleted or replaced, and then returns `true`.
+    pub(crate) fn renew_lock(&mut self) -> Result<bool, StartError> {
+        let is_lost = match std::fs::metadata(self.directory.join(LOCK_FILE)) {
+            Ok(found) => self
+                .lock
+                .metadata()
+                .is_ok_and(|own| (own.dev(), own.ino()) != (found.dev(), found.ino())),
+            Err(error) => durable_file::is_missing(&error),
+        };
+        if is_lost {
+            let failed = |cause| StartError::Data { path: self.directory.clone(), cause };
+            self.mirror.recreate_root().map_err(failed)?;
+            self.lock = Self::lock(&self.directory)?;
+        }
+        Ok(is_lost)
+    }
+
+    fn lock(directory: &Path) -> Result<File, StartError> {
         let failed = |path: &Path, cause| StartError::Data {
             path: path.to_owned(),
             cause: add_user_context(cause),
@@ -52,9 +85,7 @@ impl DataDir {
         }
         // The process ID is only informational, so ignore errors such as a full disk.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
-        // This file describes the previous holder of the lock, and rarely exists.
-        let _ = std::fs::remove_file(directory.join(model::agent_ca::DAMAGE_FILE));
-        Ok(Self { _lock: lock })
+        Ok(lock)
     }
 }
 

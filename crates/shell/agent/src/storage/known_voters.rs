@@ -3,7 +3,7 @@
 //!
 //! The file exists only while there are enough other voters to form a quorum. It holds no secret.
 
-use std::{io::ErrorKind, net::SocketAddr, path::Path};
+use std::{net::SocketAddr, path::Path};
 
 use raft::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -46,12 +46,7 @@ impl KnownVoters {
         if let Some(voters) = voters {
             return small_file::replace(&path, &serde_json::json!(voters).to_string());
         }
-        match std::fs::remove_file(&path) {
-            Err(cause) if cause.kind() != ErrorKind::NotFound => {
-                Err(StartError::Data { path, cause })
-            }
-            _ => Ok(()),
-        }
+        small_file::remove(&path)
     }
 }
 

@@ -2,7 +2,7 @@
 //! outdated data. The time at which it last ran is in `<data_dir>/server_metadata.json`, as in
 //! Consul. The only server of a cluster has no such file, because its data cannot be outdated.
 
-use std::{io::ErrorKind, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
@@ -46,10 +46,7 @@ pub(crate) fn record(data_dir: &Path, has_peers: bool, now: u64) -> Result<(), S
             &serde_json::json!(Metadata { last_seen_unix: now }).to_string(),
         );
     }
-    match std::fs::remove_file(&path) {
-        Err(cause) if cause.kind() != ErrorKind::NotFound => Err(StartError::Data { path, cause }),
-        _ => Ok(()),
-    }
+    small_file::remove(&path)
 }
 
 #[cfg(test)]

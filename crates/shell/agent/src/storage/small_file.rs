@@ -1,8 +1,9 @@
-//! Reading and atomically replacing small text files in the data directory.
+//! Reading and atomically replacing small text files in the data directory. Each write also
+//! updates the directory's [`mirror`].
 
 use std::{fs, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path};
 
-use durable_file::Mode;
+use durable_file::{Mode, mirror};
 
 use crate::StartError;
 
@@ -32,7 +33,12 @@ pub(crate) fn replace_keeping_mode(path: &Path, text: &str) -> Result<(), StartE
     replace_with(path, text, Mode::Exact(permissions.mode()))
 }
 
+/// Removes the file, unless it is missing.
+pub(crate) fn remove(path: &Path) -> Result<(), StartError> {
+    mirror::remove(path).map_err(|cause| StartError::Data { path: path.to_owned(), cause })
+}
+
 fn replace_with(path: &Path, text: &str, mode: Mode) -> Result<(), StartError> {
-    durable_file::replace(path, text.as_bytes(), mode)
+    mirror::replace(path, text.as_bytes(), mode)
         .map_err(|cause| StartError::Data { path: path.to_owned(), cause })
 }

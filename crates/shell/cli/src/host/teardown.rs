@@ -41,6 +41,7 @@ const DATA_FILES: &[&str] = &[
     "registered-tags.json",
     "registered-tenancies.json",
     model::agent_ca::REMOVED_FILE,
+    durable_file::mirror::REPLACED_DIRECTORY,
     "serf",
     "server_metadata.json",
     "services",

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use durable_file::mirror;
 use model::{agent::ScopedId, tenancy::DEFAULT};
 
 use super::{
@@ -52,6 +53,8 @@ impl RegistryFiles {
             normalize_names(&self.services, services, |it| ScopedId::from_service(&it.row))?;
         let checks = read_all(&self.checks, StoredCheck::decode, &mut damaged)?;
         let checks = normalize_names(&self.checks, checks, |it| ScopedId::from_check(&it.row))?;
+        services.keys().for_each(|id| mirror::adopt(&self.services.join(file_name(id))));
+        checks.keys().for_each(|id| mirror::adopt(&self.checks.join(file_name(id))));
         // Rewrite the checks that name the default tenancy. Releases before 0.4.0 wrote those
         // fields, and Consul rejects them.
         let outdated = checks.values().filter(|check| {

@@ -219,8 +219,8 @@ impl Autopilot {
                 || replaces_removed_log(candidate, &servers, &self.replica.store());
             let admission = if is_removed {
                 Admission::Reject(format!(
-                    "server {name:?} was removed from the cluster; stop it, or let it join anew \
-                     after you have moved its data_dir aside"
+                    "server {name:?} was removed from the cluster; stop it, and move its data_dir \
+                     aside if it is to join anew"
                 ))
             } else {
                 admit(candidate, cluster)
