@@ -1,4 +1,4 @@
-//! Servers from `cluster init` that return with old credentials, or without some of their files.
+//! Hosts from `cluster init` that return with old credentials, or without some of their files.
 
 use std::{fs, thread};
 
@@ -84,6 +84,38 @@ fn old_image_regains_its_tokens_and_needs_the_printed_steps_after_a_new_ca() {
         start_agent(&s3);
         wait("the current tokens", has_tokens);
         wait("a certificate of its own", || host_id() == Some(own_id));
+    });
+}
+
+#[test]
+fn old_image_of_a_client_joins_again_by_the_steps_of_doctor_and_the_manual() {
+    hosts::test(|network| {
+        let [s1, web] = network.hosts(["s1", "web-1"]);
+        s1.init("");
+        let join =
+            || web.join(&s1.run("consul cluster token create -service web").join_tokens()[0]);
+        join();
+        web.kill();
+        web.ok(&format!("cp -a {} image", web.data_dir().display()));
+        start_agent(&web);
+        s1.ok("consul cluster rotate-tokens web-1");
+        start_from_image(&web);
+
+        let steps = ["consul cluster remove -force web-1", "sudo consul cluster leave -force"];
+        let manual = fs::read_to_string(project::path("docs/operations/keys.md")).unwrap();
+        for (host, code) in [(&s1, "agent.disconnected"), (&web, "quorum.no-servers")] {
+            let report = host.wait_for_finding(DOCTOR, 1, code, steps[0]);
+            assert!(steps.iter().all(|step| report.contains(step) && manual.contains(step)));
+            assert!(
+                !report.contains("set-agent-token") && !report.contains("set a valid one"),
+                "{report}"
+            );
+        }
+        s1.ok(steps[0]);
+        web.ok(steps[1].trim_start_matches("sudo "));
+        join();
+        s1.ok("consul cluster rotate-tokens web-1");
+        s1.eventually("consul doctor", "OK: no problems found");
     });
 }
 

@@ -13,12 +13,18 @@ use std::{
 };
 
 use config::{AgentTokenConfig as TokenConfig, AgentTokenKind};
-use model::{Caller, Secret, join::CurrentTokens};
+use model::{
+    Caller, Secret,
+    join::{CurrentTokens, TokenPurpose},
+};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
 use self::former::FormerTokens;
-use crate::{StartError, storage::small_file};
+use crate::{
+    StartError,
+    storage::{lost_files::SETUP_RECORD, small_file},
+};
 
 const TOKENS_FILE: &str = "acl-tokens.json";
 
@@ -112,6 +118,15 @@ impl AgentTokens {
         tokens.overrides = set;
         self.shared.changed.notify_one();
         Ok(())
+    }
+
+    /// Returns `true` if the agent token is that of a host from `cluster init` or `join`, and not
+    /// one that an operator has set through the API. Blocks on file I/O.
+    pub(crate) fn has_host_token(&self) -> bool {
+        let tokens = self.tokens();
+        let set = tokens.overrides.get(&AgentTokenKind::Agent);
+        set.is_none_or(|secret| tokens.former.knows(&TokenPurpose::Agent, secret))
+            && self.shared.file.as_ref().is_some_and(|it| it.with_file_name(SETUP_RECORD).exists())
     }
 
     /// Returns `true` if a token that is [set](Self::set) outlasts a restart.

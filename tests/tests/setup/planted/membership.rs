@@ -14,6 +14,13 @@ fn printed_commands_repair_and_remove_clients() {
         let follow = |report: &str, command: &str| {
             Remedy::offered(&east, report, command).run(&[&east]);
         };
+        // A host whose own tokens are gone must join again, so give it one from the operator.
+        let create =
+            format!("consul acl token create -node-identity {}:east -format=json", web.name);
+        let token = east.server.run(&east.as_operator(&create)).json();
+        web.ok(
+            &east.as_operator(&format!("consul acl set-agent-token agent {}", token["SecretID"]))
+        );
         east.delete_tokens_of(&web.name);
         Remedy::offered_on(web, &east.as_operator(DOCTOR), "set-agent-token agent").run(&[&east]);
         // The new token must outlast a reload, which reads the deleted one again.

@@ -1,5 +1,7 @@
 //! The errors that keep an agent from joining its cluster, or from getting a certificate.
 
+use syntax::shell::quoted;
+
 use super::{
     ClusterReport,
     error_cause::{JoinCause, is_network_error, known_remedy},
@@ -7,6 +9,7 @@ use super::{
 };
 use crate::{
     clock::DateError,
+    commands::Scope,
     report::{Code, Finding, Status},
 };
 
@@ -27,6 +30,20 @@ pub struct AdmissionErrors {
     /// The error of an RPC connection. Set only if every server that responds to gossip is
     /// unreachable over RPC.
     pub connection: Option<String>,
+    /// The partition and the name of a client agent that uses the tokens from `cluster join`.
+    pub joined_host: Option<(String, String)>,
+}
+
+/// Returns the remedy for a joined client whose tokens are gone. A token that is set by hand is not
+/// the host's: it is never rotated, and brings back no token of a sidecar or a gateway.
+pub(super) fn rejoin_remedy(partition: &str, node: &str) -> String {
+    let scope = Scope::partition(partition).without_defaults();
+    format!(
+        "Its host's tokens were deleted, or its files are from before their rotation. Run `consul \
+         cluster remove -force{scope} {}` with a management token, and `sudo consul cluster leave \
+         -force` on that host. Then join it with a new join token.",
+        quoted(node)
+    )
 }
 
 /// Returns the remedy for a failed RPC connection to a server that is known to run.
@@ -37,6 +54,12 @@ pub(super) fn connection_remedy(error: &str) -> &'static str {
 impl AdmissionErrors {
     pub const fn is_empty(&self) -> bool {
         self.join.is_none() && self.auto_encrypt.is_none() && self.connection.is_none()
+    }
+
+    /// Returns the remedy for `cause`, if it shows that a joined host has lost its tokens.
+    fn rejoin(&self, cause: JoinCause) -> Option<String> {
+        let host = self.joined_host.as_ref().filter(|_| cause == JoinCause::UnknownToken);
+        host.map(|(partition, node)| rejoin_remedy(partition, node))
     }
 
     /// Reports an agent that reaches the servers through gossip but not over RPC. The finding does
@@ -53,9 +76,9 @@ impl AdmissionErrors {
                 Some(JoinCause::Handshake) | None => {
                     known_remedy(error).unwrap_or(fallback).to_owned()
                 }
-                Some(cause) => {
+                Some(cause) => self.rejoin(cause).unwrap_or_else(|| {
                     format!("It gets no certificate from auto_encrypt: {}.", cause.describe())
-                }
+                }),
             },
             None => connection_remedy(error).to_owned(),
         };
@@ -80,8 +103,10 @@ impl AdmissionErrors {
             let Some(error) = error else { continue };
             let cause = match (may_read, JoinCause::of(error)) {
                 (true, _) => format!(": {}", one_line(error)),
-                (false, Some(cause)) => format!(": {}", cause.describe()),
-                (false, None) => ".".to_owned(),
+                (false, Some(cause)) if self.rejoin(cause).is_none() => {
+                    format!(": {}", cause.describe())
+                }
+                (false, _) => ".".to_owned(),
             };
             lines.push(format!("Its last {step} failed{cause}"));
         }
@@ -97,7 +122,9 @@ impl AdmissionErrors {
             self.join.iter().chain(&self.auto_encrypt).find_map(|error| JoinCause::of(error))
         {
             finding.evidence.clear();
-            finding.remedy.text = format!("Correct the agent's set-up: {}.", cause.describe());
+            finding.remedy.text = self
+                .rejoin(cause)
+                .unwrap_or_else(|| format!("Correct the agent's set-up: {}.", cause.describe()));
             finding.remedy.host.clone_from(&report.agent);
         }
         let join_cause = self.join.as_deref().and_then(JoinCause::of);
@@ -151,8 +178,23 @@ mod tests {
             (refused, refused, PORT_BLOCKED),
         ] {
             let [auto_encrypt, connection] = [request, connection].map(|it| Some(it.to_owned()));
-            let errors = AdmissionErrors { join: None, auto_encrypt, connection };
+            let errors = AdmissionErrors { auto_encrypt, connection, ..Default::default() };
             assert_eq!(errors.disconnected("c1").unwrap().remedy.text, remedy);
+        }
+    }
+
+    #[test]
+    fn joined_host_with_an_unknown_token_is_told_only_to_join_again() {
+        for connection in [None, Some("received fatal alert: CertificateRequired".to_owned())] {
+            let errors = AdmissionErrors {
+                join: None,
+                auto_encrypt: Some("ACL not found".into()),
+                connection,
+                joined_host: Some(("default".into(), "c1".into())),
+            };
+            let text = details(&errors, false).concat();
+            assert!(text.contains("`consul cluster remove -force c1`"), "{text}");
+            assert!(!text.contains("set a valid one"), "{text}");
         }
     }
 
@@ -170,7 +212,8 @@ mod tests {
     fn quotes_errors_only_with_agent_read() {
         let join = "Failed to join 10.0.0.1:8301: node name \"c1\" is in use at 10.0.0.4:8301";
         let auto_encrypt = Some("no route to 10.0.0.1".to_owned());
-        let errors = AdmissionErrors { join: Some(join.into()), auto_encrypt, connection: None };
+        let errors =
+            AdmissionErrors { join: Some(join.into()), auto_encrypt, ..Default::default() };
         let quoted = details(&errors, true);
         assert_eq!(quoted[0], format!("Its last join failed: {join}"));
         assert_eq!(quoted[1], "Its last auto_encrypt request failed: no route to 10.0.0.1");

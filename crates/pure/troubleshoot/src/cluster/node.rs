@@ -5,7 +5,10 @@
 pub use model::certificate::Validity;
 use model::{Timestamp, byte_size::ByteSize, certificate::MANUAL_NOTICE_SECONDS};
 
-use super::{error_cause::write_remedy, format_span, list_names, network::REPLACE_KEY};
+use super::{
+    admission::rejoin_remedy, error_cause::write_remedy, format_span, list_names,
+    network::REPLACE_KEY,
+};
 use crate::{
     certificates::certificate_finding,
     commands::{Command, Credential, Scope},
@@ -111,6 +114,9 @@ pub struct Configuration {
     pub is_dns_denied: bool,
     /// `true` on a client agent whose token lacks `node:write` on its own node.
     pub is_node_denied: bool,
+    /// `true` on a client agent whose agent token is the one that it got from `cluster join`, or a
+    /// successor of that.
+    pub has_host_token: bool,
     pub exposure: Exposure,
 }
 
@@ -257,7 +263,12 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
         finding.remedy.set_received(vec![it.command.clone()], Credential::Unknown);
         findings.push(finding);
     }
-    findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
+    let must_rejoin =
+        facts.has_host_token && facts.tokens.contains(&("agent", TokenState::Rejected));
+    for (kind, state) in &facts.tokens {
+        let is_host_token = matches!(*kind, "agent" | "dns");
+        findings.extend(token_finding(node, kind, *state, must_rejoin && is_host_token));
+    }
     if facts.is_node_denied {
         let summary = format!("the agent token of {name} lacks node:write on {name}");
         let identity = format!("{name}:{}", node.datacenter);
@@ -297,7 +308,12 @@ fn offer_token(mut finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
     finding.command(command)
 }
 
-fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Finding> {
+fn token_finding(
+    node: &NodeFacts,
+    kind: &str,
+    state: TokenState,
+    must_rejoin: bool,
+) -> Option<Finding> {
     let name = &node.name;
     let subject = format!("the {kind} token of {name}");
     let finding = match state {
@@ -315,6 +331,9 @@ fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Find
             format!("{subject} has expired or does not exist"),
         ),
     };
+    if must_rejoin && state == TokenState::Rejected {
+        return Some(finding.fix(rejoin_remedy(&node.partition, name)));
+    }
     let finding =
         finding.fix(format!("Set acl.tokens.{kind} to a new token, and run `consul reload`."));
     // A token that still works may have more permissions than the standard ones.

@@ -446,6 +446,7 @@ fn refused_token_has_only_its_own_remedy() {
         join: None,
         auto_encrypt: Some("ACL not found at 10.0.0.1".into()),
         connection: Some("the server requires TLS".into()),
+        joined_host: None,
     };
     let mut own = unverified("c1", Outage::NoServers);
     errors.explain(&mut own, false);

@@ -135,6 +135,27 @@ fn reports_agent_tokens_and_foreign_gossip() {
 }
 
 #[test]
+fn joined_client_without_its_agent_token_must_join_again() {
+    let remedies = |agent| {
+        let findings = evaluate(|facts, it| {
+            (facts.name, facts.partition) = ("a b".into(), "finance".into());
+            it.has_host_token = true;
+            it.tokens = vec![
+                ("agent", agent),
+                ("dns", TokenState::Rejected),
+                ("default", TokenState::Rejected),
+            ];
+        });
+        let removal = "`consul cluster remove -force -partition finance 'a b'`";
+        let rejoins =
+            |it: &Finding| it.remedy.text.contains(removal) && it.remedy.commands().is_empty();
+        Vec::from_iter(findings.iter().map(rejoins))
+    };
+    assert_eq!(remedies(TokenState::Rejected), [true, true, false]);
+    assert_eq!(remedies(TokenState::Valid), [false, false]);
+}
+
+#[test]
 fn only_unusable_tokens_with_standard_permissions_have_a_command() {
     let commands = |kind, state| {
         let mut findings = evaluate(|facts, it| {

@@ -361,7 +361,10 @@ fn own_report<'a>(
 pub(crate) fn admission_errors(agent: &Agent) -> AdmissionErrors {
     let auto_encrypt = agent.shared.node.doctor.auto_encrypt_error.lock().clone();
     let connection = agent.shared.node.doctor.connection_error.lock().clone();
-    AdmissionErrors { join: agent.pool().join_error(), auto_encrypt, connection }
+    let node = agent.local().node();
+    let is_joined = auto_encrypt.is_some() && agent.agent_tokens().has_host_token();
+    let joined_host = is_joined.then(|| (node.partition.to_string(), node.node.to_string()));
+    AdmissionErrors { join: agent.pool().join_error(), auto_encrypt, connection, joined_host }
 }
 
 /// Requires read access to `operator`, to `keyring`, or to `agent` on this node.

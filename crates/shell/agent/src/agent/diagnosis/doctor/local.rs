@@ -339,6 +339,7 @@ fn configuration(
         tokens: CHECKED_TOKENS.into_iter().filter(|_| has_acls).filter_map(token).collect(),
         is_dns_denied: checks_dns && is_current && is_dns_denied(agent),
         is_node_denied: has_acls && agent.server().is_none() && is_node_denied(agent),
+        has_host_token: agent.server().is_none() && agent.agent_tokens().has_host_token(),
         exposure: read_exposure(agent),
     }
 }
