@@ -133,7 +133,7 @@ pub fn require_directory(path: &Path) {
     }
 }
 
-/// Returns the directory and the name. Each registration gets here, so this avoids parsing the path.
+/// Returns the directory and the name. It does not parse the path, as each registration calls it.
 fn split(path: &Path) -> Option<(&OsStr, &OsStr)> {
     let bytes = path.as_os_str().as_bytes();
     let (parent, name) = bytes.split_at(bytes.iter().rposition(|byte| *byte == b'/')?);

@@ -14,7 +14,7 @@ use super::{
     admission::{self, Holder, Rejection},
     interface::PoolState,
     message::{Intent, IntentKind, SerfState},
-    pool::Pool,
+    pool::{Pool, fail_predecessor},
 };
 use crate::codec::{Accusation, Alive, DecodeError, MAX_NAME_LEN, NodeState, Ping, PushPull};
 
@@ -70,7 +70,7 @@ impl Pool {
             Ok(found) => found,
             Err(rejection) => {
                 if let Some(joiner) = sender(remote) {
-                    self.fail_predecessor(joiner, &rejection, now);
+                    fail_predecessor(self, joiner, &rejection, now);
                 }
                 return Admission::Rejected(rejection);
             }

@@ -389,7 +389,7 @@ impl Pool {
         let member = match checked {
             Ok(member) => member,
             Err(rejection) => {
-                self.fail_predecessor(&alive, &rejection, now);
+                fail_predecessor(self, &alive, &rejection, now);
                 let notice = Notice::Ignored { name: alive.name, reason: rejection.to_string() };
                 return self.outputs.push_back(Output::Notice(notice));
             }
@@ -419,24 +419,6 @@ impl Pool {
             }
         }
         self.memberlist.handle_alive(alive, now);
-    }
-
-    /// Declares a member failed that has restarted with a node ID which is in use.
-    ///
-    /// The new process acknowledges the probes for its name, so the record would otherwise stay
-    /// alive and hold its former ID. Two members that exchange their IDs would block each other.
-    pub(super) fn fail_predecessor(&mut self, alive: &Alive, rejection: &Rejection, now: Duration) {
-        if matches!(rejection, Rejection::IdInUse { .. })
-            && alive.name != self.config.name
-            && let (Some(known), Ok(member)) =
-                (self.roster.get(&alive.name), admission::parse(alive))
-            && admission::has_changed_id(known, &member)
-            && let Some(node) = self.memberlist.node(&alive.name)
-        {
-            let accusation = self.memberlist.accusation(&node.alive);
-            self.memberlist.handle_dead(accusation, None, now);
-            self.process_events(now);
-        }
     }
 
     /// Applies an intent. Returns `true` if it is new and must be rebroadcast.
@@ -548,6 +530,28 @@ impl Pool {
         if let Some(member) = failed.get(draw).filter(|_| self.state == PoolState::Alive) {
             self.outputs.push_back(Output::Dial(Dial::PushPull { to: member.address, join: true }));
         }
+    }
+}
+
+/// Declares a member failed that has restarted with a node ID which is in use.
+///
+/// The new process acknowledges the probes for its name, so the record would otherwise stay
+/// alive and hold its former ID. Two members that exchange their IDs would block each other.
+pub(super) fn fail_predecessor(
+    pool: &mut Pool,
+    alive: &Alive,
+    rejection: &Rejection,
+    now: Duration,
+) {
+    if matches!(rejection, Rejection::IdInUse { .. })
+        && alive.name != pool.config.name
+        && let (Some(known), Ok(member)) = (pool.roster.get(&alive.name), admission::parse(alive))
+        && admission::has_changed_id(known, &member)
+        && let Some(node) = pool.memberlist.node(&alive.name)
+    {
+        let accusation = pool.memberlist.accusation(&node.alive);
+        pool.memberlist.handle_dead(accusation, None, now);
+        pool.process_events(now);
     }
 }
 
