@@ -3,6 +3,7 @@
 //! declared. Queries declare their permissions in [`crate::query`].
 
 mod commands;
+mod trial;
 mod txn;
 
 pub use txn::TxnVisibility;

@@ -15,6 +15,7 @@ mod command_metrics;
 mod directory;
 pub(crate) mod gate;
 pub(crate) mod raft_transport;
+mod trial;
 
 use std::sync::{
     Arc,

@@ -184,6 +184,17 @@ impl Required {
         self.check(caller, allows).is_ok()
     }
 
+    /// Returns `true` if every caller meets the requirement, even one without any permission.
+    pub fn is_unconditional(&self) -> bool {
+        match self {
+            Self::Nothing => true,
+            Self::All(parts) => parts.iter().all(Self::is_unconditional),
+            Self::Any(parts) => parts.iter().any(Self::is_unconditional),
+            Self::Concealed(required) => required.is_unconditional(),
+            Self::Permission(_) | Self::AgentOnly | Self::ServerOnly => false,
+        }
+    }
+
     /// Wraps the requirement so that a denial does not name the missing permission.
     pub fn concealed(self) -> Self {
         Self::Concealed(Box::new(self))

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use AllowedCallers::{Anonymous, Servers, WithRules};
 use model::{
-    Caller, Tenancy,
+    Caller, NodeService, Tenancy, TxnOperation,
     acl::{Authorizer, DefaultPolicy, Rules},
+    txn::{CatalogVerb, KvVerb},
 };
 use serde_json::json;
 use state::{AclCommand, Command, Store};
@@ -150,4 +151,67 @@ fn every_command_requires_its_listed_permissions() {
     ] {
         assert_permissions(&samples::command(&json!({"Acl": command})), &store);
     }
+}
+
+/// Returns the forms of commands that name no stored row, or repeat one. The samples lack them.
+fn idle_commands() -> Vec<Command> {
+    let tenancy = samples::tenancy();
+    let scope = json!({"partition": "default", "peer": ""});
+    let register = |node, skip| {
+        let fields = json!({"scope": scope, "node": node, "skip_node_update": skip, "checks": []});
+        samples::command(&json!({"Register": fields}))
+    };
+    let mut commands = vec![
+        register(samples::node(), false),
+        register(json!({"Node": "node-1", "Address": "192.0.2.66"}), true),
+        samples::command(&json!({"Acl": {"Logout": {"secret": "x"}}})),
+        samples::command(&json!({"ServiceExportDelete": {"tenancy": tenancy, "name": "absent"}})),
+        Command::CoordinatesPut(Vec::new()),
+    ];
+    let destroy = TxnOperation::DestroySession(Tenancy::default(), "absent".into());
+    let entry = || serde_json::from_value(samples::kv("app/absent")).unwrap();
+    let reads = [KvVerb::Get, KvVerb::GetOrEmpty, KvVerb::GetTree]
+        .map(|verb| TxnOperation::Kv(verb, entry()));
+    let verbs = [CatalogVerb::Set, CatalogVerb::Cas, CatalogVerb::Delete, CatalogVerb::DeleteCas];
+    let unnamed = verbs.into_iter().flat_map(|verb| {
+        ["", "absent"].map(|id| {
+            let service = NodeService::new(id.into(), "".into());
+            TxnOperation::Service(verb, "node-1".into(), service.into())
+        })
+    });
+    let operations = reads.into_iter().chain(unnamed);
+    commands.extend(operations.map(|first| Command::Txn(vec![first, destroy.clone()])));
+    commands
+}
+
+/// Tries every command in every state that the samples pass through. None of them knows the secret
+/// of a login or the ID of an unnamed query, which take the place of a permission.
+#[test]
+fn command_that_requires_no_permission_needs_no_log_entry() {
+    let samples = samples::commands();
+    let candidates = [samples.clone(), idle_commands()].concat();
+    let mut store = Store::default();
+    let mut unprivileged = BTreeSet::new();
+    for (position, sample) in samples.into_iter().enumerate() {
+        let index = position as u64 + 2;
+        for command in &candidates {
+            let required = command.required_permissions(&store);
+            let is_open = required.is_met(&Caller::ANONYMOUS, &|_| false);
+            assert_eq!(required.is_unconditional(), is_open, "{command:?}");
+            if is_open {
+                unprivileged.insert(command.name());
+                let envelope = samples::envelope(position, command.clone());
+                let reply = command.reply_without_effect(&store, envelope.request_id, None);
+                assert_eq!(reply, Some(store.clone().apply(index, &envelope).reply), "{command:?}");
+            }
+        }
+        // A command with an effect must reach the log.
+        let envelope = samples::envelope(position, sample);
+        let reply = envelope.command.reply_without_effect(&store, envelope.request_id, None);
+        let has_effect = !store.apply(index, &envelope).touched.is_empty();
+        assert!(!has_effect || reply.is_none(), "{:?}", envelope.command);
+    }
+    let expected = "Acl CoordinatesPut PreparedQueryDelete Register ServiceExportDelete \
+        SessionDestroy Txn";
+    assert_eq!(unprivileged, expected.split(' ').collect());
 }

@@ -117,7 +117,14 @@ impl TokenWriter {
     ) -> Result<Arc<Token>, RpcError> {
         let token = token.normalized().map_err(invalid_request)?;
         let (tenancy, accessor) = (token.tenancy(), token.accessor_id.clone());
-        self.replica.commit(request, Command::Acl(AclCommand::TokenPut { token, create })).await?;
+        let is_login = create && !token.auth_method.is_empty();
+        let command = Command::Acl(AclCommand::TokenPut { token, create });
+        if is_login {
+            // The store rejects a login that binds no permission.
+            self.replica.commit_if_effective(request, command).await?;
+        } else {
+            self.replica.commit(request, command).await?;
+        }
         self.stored_token(&tenancy, &accessor)
     }
 
@@ -306,7 +313,8 @@ impl TokenWriter {
         let accessor = token.accessor_id.clone();
         self.wait_for_management_policy().await?;
         let reset = self.take_reset_index().await?;
-        self.replica.commit(request, Command::Acl(AclCommand::Bootstrap { token, reset })).await?;
+        let command = Command::Acl(AclCommand::Bootstrap { token, reset });
+        self.replica.commit_if_effective(request, command).await?;
         tracing::info!(accessor = %accessor, "ACL bootstrap completed");
         self.stored_token(&Tenancy::default(), &accessor)
     }

@@ -7,6 +7,7 @@ mod gateway_certificate;
 mod peer_limits;
 mod running;
 mod transact;
+mod unprivileged;
 
 use std::sync::{Arc, LazyLock};
 
@@ -123,6 +124,7 @@ impl Executor {
         submission: Submission,
         command: &Command,
     ) -> Result<Accepted, RpcError> {
+        let mut is_unprivileged = false;
         if self.replica.options().acl.enabled {
             let required = command.required_permissions(&self.replica.store());
             let extent = match command {
@@ -136,10 +138,17 @@ impl Executor {
             self.acl.authorize_spellings(caller, &identity, &required, extent)?;
             confinement::check_command(&identity, command)?;
             self.authorize_export(caller, command)?;
+            is_unprivileged = required.is_unconditional();
         } else if !command.is_unrestricted_without_acls() {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
             // not depend on stored data, so an empty store suffices.
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
+        }
+        if is_unprivileged
+            && let Some(reply) =
+                Box::pin(self.try_unprivileged(caller, submission.id, command)).await?
+        {
+            return Ok(reply);
         }
         if let Command::GatewayTunnelsPut { gateway, peerings } = command
             && let Some(reply) =

@@ -40,6 +40,7 @@ pub(super) async fn set_prepared_query(
     let invalid = |error| RpcError::InvalidRequest(format!("Invalid prepared query: {error}"));
     query.validate().map_err(invalid)?;
     let id = query.id.clone();
-    replica.commit(request, Command::PreparedQueryPut { query, create }).await?;
+    // An unnamed query requires no permission, only the ID of a session.
+    replica.commit_if_effective(request, Command::PreparedQueryPut { query, create }).await?;
     Ok(id)
 }

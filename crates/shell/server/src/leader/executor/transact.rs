@@ -1,5 +1,5 @@
 //! Transaction authorization and execution. Each operation is authorized separately; any write
-//! sends the whole transaction through the log.
+//! sends the whole transaction through the log, unless no write requires a permission.
 
 use std::sync::Arc;
 
@@ -82,11 +82,13 @@ impl Executor {
         let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
         let identity = self.acl.resolve(caller)?;
         let store = self.replica.store();
+        let mut is_unprivileged = self.replica.options().acl.enabled;
         let forbidden: Vec<TxnError> = operations
             .iter()
             .enumerate()
             .filter_map(|(position, operation)| {
                 let required = store.txn_operation_permissions(operation);
+                is_unprivileged &= !operation.is_write() || required.is_unconditional();
                 let error = self
                     .acl
                     .authorize_spellings(caller, &identity, &required, Extent::Instance)
@@ -126,11 +128,19 @@ impl Executor {
         crate::write_cost::check(&self.replica, &command)?;
         let command = self.as_unverified(caller, &command).map_or(command, |it| *it);
         let accessor = self.acl.accessor_for(caller, &command);
-        match self
-            .replica
-            .commit_attempt(submission.id, submission.repeated_after(), &command, accessor)
-            .await
-        {
+        let tried = if is_unprivileged {
+            self.try_unprivileged(caller, submission.id, &command).await.transpose()
+        } else {
+            None
+        };
+        let result = match tried {
+            Some(result) => result,
+            None => {
+                let repeated_after = submission.repeated_after();
+                self.replica.commit_attempt(submission.id, repeated_after, &command, accessor).await
+            }
+        };
+        match result {
             Ok(Accepted::Results(results)) => {
                 Ok(Ok(TxnOutcome::filtered(results, filtered_by_acls, &identity)))
             }
