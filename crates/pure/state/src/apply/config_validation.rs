@@ -12,7 +12,10 @@ use model::{
 
 use crate::{
     ApplyError, Key, Store,
-    apply_version::{CHAIN_LIMITS_VERSION, GATEWAY_STATUS_VERSION, PRECISE_ROUTE_STATUS_VERSION},
+    apply_version::{
+        CHAIN_LIMITS_VERSION, GATEWAY_STATUS_VERSION, OLD_FAULTS_VERSION,
+        PRECISE_ROUTE_STATUS_VERSION,
+    },
     config_index::ConfigIndex,
     keys::{config_key, config_prefix},
     table::Table,
@@ -98,6 +101,10 @@ impl ReverseLookup for ConfigView<'_> {
             None => self.table.entries_referencing(kind, service),
         }
     }
+
+    fn tolerates_old_faults(&self) -> bool {
+        self.apply_version >= OLD_FAULTS_VERSION
+    }
 }
 
 impl ReverseLookup for Table<ConfigEntry> {}
@@ -151,6 +158,31 @@ mod tests {
         let kind = kind.into();
         let name = name.into();
         apply(store, Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None })
+    }
+
+    #[test]
+    fn old_fault_blocks_an_unexport_only_in_logs_of_earlier_versions() {
+        for version in [OLD_FAULTS_VERSION - 1, OLD_FAULTS_VERSION] {
+            let mut store = Store::default();
+            apply(&mut store, Command::RaiseApplyVersion { version });
+            let exports = |names: &[&str]| {
+                let service = |name| json!({"Name": name, "Consumers": [{"Peer": "west"}]});
+                let services: Value = names.iter().map(service).collect();
+                json!({"Kind": "exported-services", "Services": services})
+            };
+            let redirect =
+                |name, to| json!({"Kind": "service-resolver", "Name": name, "Redirect": to});
+            for entry in [
+                redirect("a", json!({"Service": "b"})),
+                redirect("b", json!({"Service": "c"})),
+                exports(&["a", "pay"]),
+                redirect("c", json!({"Service": "c", "Peer": "west"})),
+            ] {
+                assert_eq!(put(&mut store, &entry).reply, Reply::Bool(true), "{entry}");
+            }
+            let is_accepted = put(&mut store, &exports(&["a"])).reply == Reply::Bool(true);
+            assert_eq!(is_accepted, version == OLD_FAULTS_VERSION);
+        }
     }
 
     #[test]

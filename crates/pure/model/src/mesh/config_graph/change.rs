@@ -1,20 +1,25 @@
 //! Validates the write or deletion of an entry against all other entries.
+//!
+//! Entries can already violate an invariant: after a namespace deletion, an import from Consul, or
+//! a change several redirects away. Such a fault must not block a write that removes access, so
+//! only what a write adds to its entry is checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    exports::{Exports, check_exported_chain},
+    exports::{Exports, check_added_exports, check_exported_chain},
     gateways::{check_listeners, check_name_conflict},
     groups::{
         check_group_is_unused, check_groups_exist, check_members_are_unique, dependent_chains,
+        only_removes_fallbacks,
     },
     links::{CHAIN_KINDS, ReverseLookup, entry_service_id, linked_services, transitive_referrers},
 };
 use crate::{
     ConfigEntry, Protocol, Str, Tenancy,
     config_entry::{
-        Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, reject,
-        reject_all,
+        Entries, EntryKind, ExportedServices, IngressGateway, InvalidEntry, Mesh, SamenessGroup,
+        ServiceIntentions, ServiceResolver, reject, reject_all,
     },
     mesh::discovery_chain::{ServiceId, compile_for_validation, protocol},
 };
@@ -34,35 +39,50 @@ pub fn check_change(
 ) -> Result<(), InvalidEntry> {
     let partition = &*tenancy.partition;
     let new = after.entry(tenancy, kind, name);
-    check_mutual_tls_mode(before.entry(tenancy, kind, name), new, after.mesh(partition))?;
+    let old = before.entry(tenancy, kind, name);
+    check_mutual_tls_mode(old, new, after.mesh(partition))?;
     if keeps_chains_valid(before, after, tenancy, kind, name) {
         return Ok(());
     }
+    let is_tolerant = after.tolerates_old_faults();
+    let stored = old.filter(|_| is_tolerant);
     if let Some(entry @ (ConfigEntry::ServiceIntentions(_) | ConfigEntry::ServiceResolver(_))) = new
     {
-        check_groups_exist(entry, after)?;
+        check_groups_exist(entry, stored, after)?;
     }
     let changed = ServiceId { tenancy: tenancy.clone(), name: name.into() };
     let mut chains: Vec<ServiceId> = Vec::new();
     let intentions = match (kind, new) {
         ("exported-services", Some(ConfigEntry::ExportedServices(entry))) => {
-            return Exports::new(entry).check_all(after);
+            return check_added_exports(after, entry, stored.and_then(ExportedServices::of));
         }
         ("service-intentions", Some(ConfigEntry::ServiceIntentions(entry))) => {
-            check_jwt_providers(entry, after)?;
+            let stored = stored.and_then(ServiceIntentions::of);
+            check_jwt_providers(entry, stored, after)?;
+            // Only the first L7 permission needs the chain, whose size could exhaust the budget.
+            let needs_chain = has_l7_permissions(entry) && !stored.is_some_and(has_l7_permissions);
+            if is_tolerant && !needs_chain {
+                return Ok(());
+            }
             vec![entry]
         }
         ("ingress-gateway", Some(ConfigEntry::IngressGateway(entry))) => {
-            check_name_conflict(after, &changed, kind, "terminating-gateway")?;
-            return check_listeners(after, entry);
+            if stored.is_none() {
+                check_name_conflict(after, &changed, kind, "terminating-gateway")?;
+            }
+            return check_listeners(after, entry, stored.and_then(IngressGateway::of));
         }
-        ("terminating-gateway", Some(_)) => {
+        ("terminating-gateway", Some(_)) if stored.is_none() => {
             return check_name_conflict(after, &changed, kind, "ingress-gateway");
         }
         ("jwt-provider", None) => return check_provider_is_unused(name, after, partition),
         ("sameness-group", None) => return check_group_is_unused(after, partition, name),
         ("sameness-group", Some(ConfigEntry::SamenessGroup(group))) => {
-            check_members_are_unique(group, after)?;
+            let stored = stored.and_then(SamenessGroup::of);
+            if stored.is_some_and(|stored| only_removes_fallbacks(group, stored)) {
+                return Ok(());
+            }
+            check_members_are_unique(group, stored, after)?;
             chains.extend(dependent_chains(group, after));
             Vec::new()
         }
@@ -90,7 +110,8 @@ pub fn check_change(
     };
     let exact = intentions.iter().filter(|entry| &*entry.name != "*");
     chains.extend(exact.map(|entry| ServiceId::from(*entry)));
-    let protocols = check_chains(before, after, &changed, chains)?;
+    let written = (new.is_some() || !is_tolerant).then_some(&changed);
+    let protocols = check_chains(before, after, written, chains)?;
     intentions.into_iter().try_for_each(|entry| check_l7_permissions(before, entry, &protocols))
 }
 
@@ -150,11 +171,11 @@ fn affected_intentions<'e>(
 ///
 /// Deleting a namespace removes its entries even if others refer to them, so a chain may already be
 /// broken. Such a chain does not block the change, with one exception: the write is rejected if the
-/// chain of `changed`, the service being written, fails with a different error than before.
+/// chain of the service whose entry is `written` fails with a different error than before.
 fn check_chains(
     before: &impl Entries,
     after: &impl Entries,
-    changed: &ServiceId,
+    written: Option<&ServiceId>,
     services: Vec<ServiceId>,
 ) -> Result<BTreeMap<ServiceId, Protocol>, InvalidEntry> {
     let mut protocols = BTreeMap::new();
@@ -175,7 +196,7 @@ fn check_chains(
                     compile_for_validation(before, &service).is_err()
                         && compile_for_validation(after, &service).is_err()
                 };
-                if old.as_ref() != Err(&problem) && (service == *changed || !stays_broken()) {
+                if old.as_ref() != Err(&problem) && (written == Some(&service) || !stays_broken()) {
                     return Err(problem);
                 }
             }
@@ -229,11 +250,15 @@ fn check_mutual_tls_mode(
 
 fn check_jwt_providers(
     entry: &ServiceIntentions,
+    stored: Option<&ServiceIntentions>,
     entries: &impl Entries,
 ) -> Result<(), InvalidEntry> {
+    let known: BTreeSet<&Str> =
+        stored.into_iter().flat_map(ServiceIntentions::jwt_providers).collect();
     let tenancy = Tenancy::of_partition(entry.tenancy.partition());
     let is_absent = |name: &&Str| entries.entry(&tenancy, "jwt-provider", name).is_none();
-    let absent = entry.jwt_providers().into_iter().filter(is_absent);
+    let absent =
+        entry.jwt_providers().into_iter().filter(|it| !known.contains(it)).filter(is_absent);
     let problems: Vec<String> = absent
         .map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}"))
         .collect();

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     Str, Tenancy,
     config_entry::{
-        Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, reject,
+        Consumer, Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, reject,
     },
     mesh::discovery_chain::{Chain, ServiceId, compile_for_validation, resolvers_from},
     tenancy::namespace_matches,
@@ -82,7 +82,7 @@ impl<'e> Exports<'e> {
     }
 
     /// Validates the chains of all exported services.
-    pub(super) fn check_all(&self, entries: &impl Entries) -> Result<(), InvalidEntry> {
+    fn check_all(&self, entries: &impl Entries) -> Result<(), InvalidEntry> {
         let id = |(namespace, name): (&str, &str)| ServiceId {
             tenancy: Tenancy { partition: self.partition.into(), namespace: namespace.into() },
             name: name.into(),
@@ -92,6 +92,32 @@ impl<'e> Exports<'e> {
         services.extend(with_resolver.filter(|service| self.is_wildcard_exported(service)));
         services.iter().try_for_each(|service| check_resolves_locally(entries, service))
     }
+}
+
+/// Validates the chains of the services that `entry` exports to a consumer which `stored` does not
+/// give them to, by name or by a wildcard.
+pub(super) fn check_added_exports(
+    entries: &impl Entries,
+    entry: &ExportedServices,
+    stored: Option<&ExportedServices>,
+) -> Result<(), InvalidEntry> {
+    fn grant<'e>(namespace: &'e str, name: &'e str, to: &'e Consumer) -> [&'e str; 4] {
+        [namespace, name, &to.peer, &to.sameness_group]
+    }
+    let Some(stored) = stored else { return Exports::new(entry).check_all(entries) };
+    let mut granted = BTreeSet::new();
+    for ExportedService { name, namespace, consumers } in &stored.services {
+        granted.extend(consumers.iter().map(|consumer| grant(namespace, name, consumer)));
+    }
+    let mut added = entry.clone();
+    for ExportedService { name, namespace, consumers } in &mut added.services {
+        let patterns: [(&str, &str); 3] =
+            [(namespace, name), (namespace, WILDCARD), (WILDCARD, WILDCARD)];
+        consumers.retain(|consumer| {
+            !patterns.iter().any(|(ns, name)| granted.contains(&grant(ns, name, consumer)))
+        });
+    }
+    Exports::new(&added).check_all(entries)
 }
 
 /// Returns `true` if any consumer is a peer, or a sameness group, which can gain one at any time.

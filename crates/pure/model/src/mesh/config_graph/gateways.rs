@@ -1,5 +1,7 @@
 //! Validation of gateway entries against their services and against other gateways.
 
+use std::collections::BTreeSet;
+
 use super::{ReverseLookup, change::keeps_chains_valid};
 use crate::{
     Protocol, Str, Tenancy,
@@ -26,12 +28,22 @@ pub(super) fn check_name_conflict(
     ))
 }
 
-/// Checks that the protocol of each service matches the protocol of its listener.
+/// Checks that the protocol of each service matches the protocol of its listener, unless `stored`
+/// already has the service on that listener.
 pub(super) fn check_listeners(
     entries: &impl Entries,
     gateway: &IngressGateway,
+    stored: Option<&IngressGateway>,
 ) -> Result<(), InvalidEntry> {
+    let exposed: BTreeSet<_> = stored
+        .into_iter()
+        .flat_map(listener_services)
+        .map(|(listener, service)| (listener.port, listener.protocol.as_str(), service))
+        .collect();
     for (listener, service) in listener_services(gateway) {
+        if exposed.contains(&(listener.port, listener.protocol.as_str(), service.clone())) {
+            continue;
+        }
         let actual_protocol = compile_for_validation(entries, &service)?.protocol;
         if actual_protocol != listener.protocol {
             return reject(protocol_mismatch_message(&service, &actual_protocol, listener));

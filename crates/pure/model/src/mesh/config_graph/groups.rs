@@ -1,5 +1,7 @@
 //! Invariants between sameness groups and the entries that refer to them.
 
+use std::collections::BTreeSet;
+
 use super::links::entry_service_id;
 use crate::{
     ConfigEntry,
@@ -10,13 +12,15 @@ use crate::{
 };
 
 /// Rejects an entry that refers to a missing group. A denial for such a group would otherwise have
-/// no defined meaning.
+/// no defined meaning. The references of `stored` are not checked again.
 pub(super) fn check_groups_exist(
     entry: &ConfigEntry,
+    stored: Option<&ConfigEntry>,
     entries: &impl Entries,
 ) -> Result<(), InvalidEntry> {
     let partition = entry.tenancy().partition();
-    let mut names = entry.referenced_groups().into_iter();
+    let known: BTreeSet<_> = stored.into_iter().flat_map(ConfigEntry::referenced_groups).collect();
+    let mut names = entry.referenced_groups().into_iter().filter(|name| !known.contains(name));
     let missing = names.find(|name| entries.sameness_group(partition, name).is_none());
     missing.map_or(Ok(()), |name| {
         reject(format!("sameness group {:?} does not exist; write it first", &**name))
@@ -41,12 +45,16 @@ pub(super) fn check_group_is_unused(
 }
 
 /// Rejects a group that shares a member with another group, as Consul does. A caller therefore
-/// matches at most one group, and at most one group has `DefaultForFailover`.
+/// matches at most one group, and at most one group has `DefaultForFailover`. The members of
+/// `stored` are not checked again.
 pub(super) fn check_members_are_unique(
     group: &SamenessGroup,
+    stored: Option<&SamenessGroup>,
     entries: &impl Entries,
 ) -> Result<(), InvalidEntry> {
-    let members = group.all_members();
+    let known = stored.map(SamenessGroup::all_members).unwrap_or_default();
+    let mut members = group.all_members();
+    members.retain(|member| !known.contains(member));
     let others = entries.sameness_groups(group.tenancy.partition());
     for other in others.into_iter().filter(|other| other.name != group.name) {
         let shared = other.all_members().into_iter().find(|member| members.contains(member));
@@ -59,6 +67,14 @@ pub(super) fn check_members_are_unique(
         }
     }
     Ok(())
+}
+
+/// Returns `true` if `group` keeps the first member of `stored` and adds none. Every chain then
+/// keeps its primary target, and gains no other.
+pub(super) fn only_removes_fallbacks(group: &SamenessGroup, stored: &SamenessGroup) -> bool {
+    let members = group.all_members();
+    let known = stored.all_members();
+    members.first() == known.first() && members.iter().all(|member| known.contains(member))
 }
 
 /// Returns the services whose resolvers refer to `group`.

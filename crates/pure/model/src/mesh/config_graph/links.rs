@@ -33,6 +33,12 @@ pub trait ReverseLookup: Entries {
         });
         entries
     }
+
+    /// Returns `false` while a write must be validated as release 0.6 did: including the parts of
+    /// the entry that were already stored, so that an old fault can block a removal.
+    fn tolerates_old_faults(&self) -> bool {
+        true
+    }
 }
 
 /// Returns the services that an entry sends traffic to directly.

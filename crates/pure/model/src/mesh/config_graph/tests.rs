@@ -1,6 +1,7 @@
 //! Tests that compare sequences of writes and deletes with Consul's responses.
 
 mod binding;
+mod old_faults;
 
 use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
