@@ -129,9 +129,8 @@ async fn rejects_only_the_resource_with_oversized_instance() {
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
         guarded.wait_for_peering_error("mallory", "ACTIVE", expected);
         assert_eq!(guarded.imported_instances("mallory", &neighbor).len(), 1);
-        // A resource is applied atomically, so the small instance in the rejected resource is not
-        // imported either.
-        assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
+        // The small instance is imported without the oversized one.
+        assert_eq!(guarded.imported_instances("mallory", "web").len(), 1);
     }
     // An instance just under the size limit is accepted and stored in a separate Raft entry.
     let mut large = spoofed_instance("n", "web", "web-1");

@@ -105,7 +105,7 @@ async fn rejects_decoding_bomb_before_expanding_it() {
         bytes
     };
     for (nonce, url, value, expected) in [
-        ("1", EXPORTED_SERVICE, empty_fields(1), "Nodes[0].Node must be set"),
+        ("1", EXPORTED_SERVICE, empty_fields(1), "exceeds the limit of about"),
         // The next three payloads each contain one instance with a huge number of checks, service
         // tags or proxy upstreams, respectively.
         ("2", EXPORTED_SERVICE, nested(1, empty_fields(3)), "Nodes[0] is larger than"),
@@ -116,7 +116,7 @@ async fn rejects_decoding_bomb_before_expanding_it() {
             nested(1, nested(2, nested(11, empty_fields(6)))),
             "Nodes[0] is larger than",
         ),
-        ("5", EXPORTED_SERVICE_LIST, empty_fields(1), "Services[0] must be a service name"),
+        ("5", EXPORTED_SERVICE_LIST, empty_fields(1), "Services contains more than"),
         ("6", TRUST_BUNDLE, empty_fields(3), "the payload is larger than"),
         ("7", TRUST_BUNDLE, vec![0xff; 9], "cannot decode the payload"),
     ] {

@@ -8,6 +8,7 @@ mod error;
 mod instance;
 mod list;
 mod rows;
+mod skipped;
 mod update;
 
 use model::{
@@ -27,6 +28,7 @@ use crate::{PeerList, Resource, removals, resource::ENTRIES_FIELD};
 pub use error::ImportError;
 pub use list::ListReader;
 pub(crate) use rows::{InstanceKey, InstanceRows, instance_key};
+pub use skipped::SkippedInstances;
 pub use update::ServiceDelta;
 pub(crate) use update::{MAX_UPDATE_BYTES, PartialDelta};
 
@@ -104,16 +106,17 @@ pub(crate) fn qualified_name(service: &ImportedService) -> QualifiedName {
     QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }
 }
 
-/// Decodes and validates the payload of an upsert.
+/// Decodes and validates the payload of an upsert. A service's invalid instances go to `skipped`.
 ///
 /// # Errors
-/// Returns the first validation failure. Its text is sent back to the exporter.
+/// Returns the first failure of the payload as a whole. Its text is sent back to the exporter.
 pub fn decode_upsert(
     resource: Resource,
     id: &str,
     payload: &Any,
     local: &LocalNames,
     lists: &mut ListReader,
+    skipped: &mut SkippedInstances,
 ) -> Result<ImportRequest, ImportError> {
     if payload.type_url != resource.url() {
         let actual = truncate_untrusted(&payload.type_url).to_owned();
@@ -121,7 +124,9 @@ pub fn decode_upsert(
     }
     let bytes = payload.value.as_slice();
     Ok(match resource {
-        Resource::ExportedService => ImportRequest::Service(decode_service(id, bytes, local)?),
+        Resource::ExportedService => {
+            ImportRequest::Service(decode_valid_instances(id, bytes, local, skipped)?)
+        }
         Resource::ExportedServiceList => ImportRequest::List(lists.read(bytes)?),
         Resource::TrustBundle => {
             let payload: PeeringTrustBundle = decode_bounded(bytes)?;
@@ -152,7 +157,7 @@ pub(crate) fn instance_cost(instance: &CheckServiceNode) -> usize {
     INSTANCE_BYTES + instance.checks.len() * CHECK_BYTES
 }
 
-/// Converts an encoded ExportedService to catalog rows, decoding one entry at a time.
+/// Converts an encoded ExportedService, all of whose instances must be valid, to catalog rows.
 ///
 /// # Errors
 /// The error names the offending entry and field.
@@ -160,6 +165,18 @@ pub fn decode_service(
     id: &str,
     payload: &[u8],
     local: &LocalNames,
+) -> Result<ImportedService, ImportError> {
+    let mut skipped = SkippedInstances::default();
+    let service = decode_valid_instances(id, payload, local, &mut skipped)?;
+    skipped.cause.map_or(Ok(service), Err)
+}
+
+/// Decodes one entry at a time, and adds the invalid ones to `skipped`.
+fn decode_valid_instances(
+    id: &str,
+    payload: &[u8],
+    local: &LocalNames,
+    skipped: &mut SkippedInstances,
 ) -> Result<ImportedService, ImportError> {
     if id.len() > MAX_NAME_LEN {
         return Err(ImportError::NameTooLong {
@@ -174,9 +191,13 @@ pub fn decode_service(
     let mut rows = InstanceRows::default();
     let mut budget = MAX_ROWS_BYTES;
     for (entry, instance) in repeated_entries(payload).enumerate() {
-        let row = instance::InstanceReader { entry, name: &name, local }.read(instance?, budget)?;
-        budget = budget.saturating_sub(instance_cost(&row));
-        rows.insert(row);
+        let instance = instance?;
+        let reader = instance::InstanceReader { entry, name: &name, local };
+        match reader.read(instance, &mut budget) {
+            Ok(row) => _ = rows.insert(row),
+            Err(error) if error.is_of_one_instance() => skipped.push(instance, error),
+            Err(error) => return Err(error),
+        }
     }
     let QualifiedName { namespace, name } = name;
     let instances = rows.into_sorted();

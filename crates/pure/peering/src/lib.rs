@@ -75,7 +75,7 @@ pub use rejection::classify_rejection;
 pub use reported_state::{ConnectEvent, StreamRecord, reported_state};
 pub use resource::Resource;
 pub use resume::StoredServices;
-pub use source::{CacheLease, ChainTarget, ExportSource, MeshRoute};
+pub use source::{CacheLease, ChainTarget, ExportSource, Listing, MeshRoute};
 pub use store_exports::StoreExports;
 pub use store_route::{Export, best_status, target_name, used_resolvers};
 pub use termination::Termination;

@@ -31,6 +31,13 @@ pub trait ExportSource {
     /// order.
     fn services_among(&self, names: &BTreeSet<Str>) -> Vec<Str>;
 
+    /// Returns [`Self::services_among`], or [`Self::services`] if `among` is `None`, together with
+    /// the exports that these leave out.
+    fn listing(&self, among: Option<&BTreeSet<Str>>) -> Listing {
+        let names = among.map_or_else(|| self.services(), |names| self.services_among(names));
+        Listing { names, ambiguous: Vec::new() }
+    }
+
     /// Returns `true` if the exported `service` gets a synthetic proxy. Always `false` if Connect
     /// is disabled.
     fn is_proxied(&self, service: &str) -> bool;
@@ -93,6 +100,14 @@ pub trait ExportSource {
 
     /// Returns the `host:port` addresses of the local servers. An empty list is not sent.
     fn server_addresses(&self) -> Vec<String>;
+}
+
+/// The names of a peer's exports, in their wire form.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    pub names: Vec<Str>,
+    /// The exports that are never sent, because the peer would take their slashes for separators.
+    pub ambiguous: Vec<Str>,
 }
 
 /// The way in which a peer's mesh calls to one exported name are served.

@@ -26,7 +26,7 @@ use crate::outbound::exported_gateways;
 use crate::store_route::{Export, Members};
 use crate::{
     CacheLease, ClusterIdentity, EncodedService, ExportCache, ExportSource, ExportsChanged,
-    MeshRoute, WireName,
+    Listing, MeshRoute, WireName,
 };
 
 /// Maximum number of sidecars whose synthetic proxy instances are numbered by position, for a peer
@@ -125,36 +125,60 @@ impl StoreExports<'_> {
         QualifiedName { namespace, name }
     }
 
-    /// Converts exported names to their wire form, omitting names that would be ambiguous on the
-    /// wire. Returns no names while exports are suspended or withheld.
-    fn wire_names(&self, names: Vec<QualifiedName>) -> Vec<Str> {
+    /// Returns the services whose wire name may be `text`, including the ambiguous ones.
+    fn candidates(text: &str) -> impl Iterator<Item = QualifiedName> {
+        let qualified = text.split_once('/').and_then(|(_, rest)| rest.split_once('/'));
+        let qualified = qualified.map(|(namespace, name)| QualifiedName {
+            namespace: namespace.into(),
+            name: name.into(),
+        });
+        qualified.into_iter().chain([QualifiedName::in_default_namespace(text)])
+    }
+
+    /// Converts exported names to their wire form. Returns no names while exports are suspended or
+    /// withheld.
+    fn wire_names(&self, names: Vec<QualifiedName>) -> Listing {
         let reader = Reader::new(&self.store);
+        let mut listing = Listing::default();
         if self.suspended || hidden::is_withheld(&reader, self.partition, self.peer_name) {
-            return Vec::new();
+            return listing;
         }
-        // Skip a service whose name looks like `<partition>/<namespace>/<name>`. Its wire name
-        // would resolve to a different service, which may not be exported.
-        let unambiguous = |name: QualifiedName| {
+        for name in names {
             let text = wire_name(self.partition, name.clone());
-            (!text.contains('/') || self.store_name(&text) == name).then_some(text)
-        };
-        names.into_iter().filter_map(unambiguous).collect()
+            // A name that looks like `<partition>/<namespace>/<name>` would resolve to a different
+            // service, which may not be exported.
+            if !text.contains('/') || self.store_name(&text) == name {
+                listing.names.push(text);
+            } else {
+                listing.ambiguous.push(text);
+            }
+        }
+        listing
     }
 }
 
 impl ExportSource for StoreExports<'_> {
     fn services(&self) -> Vec<Str> {
-        self.wire_names(Reader::new(&self.store).exports(self.partition).to_peer(self.peer_name))
+        self.listing(None).names
     }
 
     fn services_among(&self, requested: &BTreeSet<Str>) -> Vec<Str> {
-        let stored = requested.iter().map(|name| self.store_name(name)).collect();
-        let found =
-            Reader::new(&self.store).exports(self.partition).to_peer_among(self.peer_name, &stored);
-        let mut names = self.wire_names(found);
+        self.listing(Some(requested)).names
+    }
+
+    fn listing(&self, among: Option<&BTreeSet<Str>>) -> Listing {
+        let reader = Reader::new(&self.store);
+        let exports = reader.exports(self.partition);
+        let Some(requested) = among else {
+            return self.wire_names(exports.to_peer(self.peer_name));
+        };
+        let stored = requested.iter().flat_map(|name| Self::candidates(name)).collect();
+        let mut listing = self.wire_names(exports.to_peer_among(self.peer_name, &stored));
         // A requested name with slashes may have resolved to a different service.
-        names.retain(|name| requested.contains(&*ServiceName::of(name).key()));
-        names
+        for names in [&mut listing.names, &mut listing.ambiguous] {
+            names.retain(|name| requested.contains(&*ServiceName::of(name).key()));
+        }
+        listing
     }
 
     fn is_proxied(&self, service: &str) -> bool {

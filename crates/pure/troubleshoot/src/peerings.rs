@@ -280,7 +280,7 @@ fn add_stream_findings(input: &DiagnosisInput<'_>, found: &mut Findings<'_>) {
     } else if let Some(reason) = trouble {
         let report = Report::new("an update was rejected".to_owned())
             .with_detail(format!("{}.", reason.trim_end_matches('.')))
-            .with_detail("The importing cluster keeps its previous data for the rejected update.");
+            .with_detail("The data that it names is missing or outdated in the importing cluster.");
         found.add(Finding::ResourceRejected { reason }, true, report);
     }
     found.add_connection(input.gateway_problem.clone());

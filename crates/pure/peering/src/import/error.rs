@@ -104,9 +104,9 @@ pub enum ImportError {
         /// Value of the field in the health check.
         actual: String,
     },
-    /// The service list contains an empty name.
-    #[error("Services[{entry}] must be a service name, but it is empty")]
-    EmptyListedName { entry: usize },
+    /// See `ListReader::is_alias`.
+    #[error("the name reads as another service of the default namespace; rename the service")]
+    Alias,
     #[error("TrustDomain must be set")]
     NoTrustDomain,
     #[error(
@@ -123,4 +123,19 @@ pub enum ImportError {
     /// The acceptor received server addresses, which only a dialer accepts.
     #[error("Cannot switch peering dialing mode from false to true")]
     DialingMode,
+}
+
+impl ImportError {
+    /// Returns `true` if the error concerns one instance, so that the others can be imported.
+    pub(super) const fn is_of_one_instance(&self) -> bool {
+        matches!(
+            self,
+            Self::InstanceTooLarge { .. }
+                | Self::NameTooLong { .. }
+                | Self::MissingField { .. }
+                | Self::InvalidPort { .. }
+                | Self::InvalidPorts { .. }
+                | Self::CheckOwnerMismatch { .. }
+        )
+    }
 }

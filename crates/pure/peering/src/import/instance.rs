@@ -19,8 +19,8 @@ use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME_LEN, 
 use crate::truncate::truncate_untrusted;
 
 /// Protobuf field number of `CheckServiceNode.Node`.
-const NODE_FIELD: u32 = 1;
-const SERVICE_FIELD: u32 = 2;
+pub(super) const NODE_FIELD: u32 = 1;
+pub(super) const SERVICE_FIELD: u32 = 2;
 const CHECKS_FIELD: u32 = 3;
 
 /// Maximum estimated size of a decoded instance, in bytes. The estimate is at most twice the
@@ -36,12 +36,13 @@ pub(super) struct InstanceReader<'a> {
 
 impl InstanceReader<'_> {
     /// Decodes an encoded CheckServiceNode, one check at a time. `budget` is the remaining memory
-    /// budget for rows, excluding their strings, in bytes.
+    /// budget for rows, excluding their strings, in bytes. An invalid instance is charged too.
     pub(super) fn read(
         &self,
         instance: &[u8],
-        budget: usize,
+        budget: &mut usize,
     ) -> Result<CheckServiceNode, ImportError> {
+        *budget = self.charge_budget(*budget, INSTANCE_BYTES)?;
         if instance.len() > MAX_IMPORT_BYTES {
             return Err(ImportError::InstanceTooLarge {
                 entry: self.entry,
@@ -59,11 +60,10 @@ impl InstanceReader<'_> {
         }
         let node = self.convert_node(self.require(node, "Node")?)?;
         let service = self.convert_service(self.require(service, "Service")?)?;
-        let mut budget = self.charge_budget(budget, INSTANCE_BYTES)?;
         let mut checks: BTreeMap<String, Arc<HealthCheck>> = BTreeMap::new();
         for field in fields(instance) {
             let (CHECKS_FIELD, bytes) = field? else { continue };
-            budget = self.charge_budget(budget, CHECK_BYTES)?;
+            *budget = self.charge_budget(*budget, CHECK_BYTES)?;
             let check = self.convert_check(pb::HealthCheck::decode(bytes)?, &node, &service)?;
             // The store holds one check for each lowercase ID, so a repeated ID keeps its worst
             // status.

@@ -56,6 +56,11 @@ fn decode_list(payload: &[u8]) -> Result<Vec<Str>, ImportError> {
     ListReader::default().read(payload).map(|list| list.display_names())
 }
 
+fn decode_any(resource: Resource, id: &str, payload: &Any) -> Result<ImportRequest, ImportError> {
+    let skipped = &mut SkippedInstances::default();
+    decode_upsert(resource, id, payload, &local_names(), &mut ListReader::default(), skipped)
+}
+
 fn import_entries(entries: Vec<Entry>) -> Result<ImportedService, ImportError> {
     decode_service("web", &payload(entries), &local_names())
 }
@@ -209,8 +214,13 @@ fn validation_errors_name_the_field() {
     for (corrupt, text) in cases {
         let mut invalid = entry("m", "v");
         corrupt(&mut invalid);
-        let error = import_entries(vec![entry("n", "w"), invalid]).expect_err(text);
-        assert_eq!(error.to_string(), text);
+        let entries = vec![entry("n", "w"), invalid, entry("o", "w")];
+        assert_eq!(import_entries(entries.clone()).expect_err(text).to_string(), text);
+        // An importer keeps the other instances, unless the payload is for another service.
+        let skipped = &mut SkippedInstances::default();
+        let valid = decode_valid_instances("web", &payload(entries), &local_names(), skipped);
+        let expected = (!text.contains("ResourceID")).then_some(2);
+        assert_eq!(valid.ok().map(|service| service.instances.len()), expected, "{text}");
     }
 }
 
@@ -265,14 +275,7 @@ fn rejects_empty_server_addresses() {
 #[test]
 fn rejects_mismatched_payload_type() {
     let payload = Any { type_url: "x".into(), value: Vec::new() };
-    let error = decode_upsert(
-        Resource::ExportedServiceList,
-        "",
-        &payload,
-        &local_names(),
-        &mut ListReader::default(),
-    )
-    .expect_err("type");
+    let error = decode_any(Resource::ExportedServiceList, "", &payload).expect_err("type");
     assert_eq!(
         error.to_string(),
         "mismatched resourceURL \"type.googleapis.com/hashicorp.consul.internal.peerstream.\
@@ -305,7 +308,7 @@ fn enforces_size_limits_while_decoding() {
     let long = "x".repeat(MAX_NAME_LEN + 1);
     let message = decode_service(&long, &[], &local_names()).expect_err("long").to_string();
     assert_eq!(message, "ResourceID is longer than 1024 bytes");
-    assert!(decode_list(&names(vec!["a".into(), long])).is_err());
+    assert_eq!(decode_list(&names(vec!["a".into(), long])), Ok(vec!["a".into()]));
     // Duplicate instances also count against the budget.
     let single_instance = payload(vec![entry("n", "w")]);
     let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
@@ -313,13 +316,11 @@ fn enforces_size_limits_while_decoding() {
     assert_eq!(error(&many), ImportError::TooManyInstances { entry: 68_266, limit });
     let many = names(vec!["a".into(); MAX_LIST_NAMES + 1]);
     assert_eq!(decode_list(&many), Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES }));
-    assert_eq!(decode_list(&[10, 1, 0xff]), Err(ImportError::Malformed));
+    assert_eq!(decode_list(&[10, 1, 0xff]), Ok(Vec::new()));
     let value = vec![0; MAX_IMPORT_BYTES + 1];
     for resource in [Resource::TrustBundle, Resource::ServerAddresses] {
         let payload = Any { type_url: resource.url().into(), value: value.clone() };
-        let error =
-            decode_upsert(resource, "", &payload, &local_names(), &mut ListReader::default())
-                .expect_err("refused");
+        let error = decode_any(resource, "", &payload).expect_err("refused");
         assert_eq!(error, ImportError::PayloadTooLarge { limit: MAX_IMPORT_BYTES });
     }
 }
@@ -379,7 +380,7 @@ proptest! {
             Resource::ServerAddresses,
         ][resource_index];
         let payload = Any { type_url: resource.url().into(), value: bytes };
-        let _ = decode_upsert(resource, &id, &payload, &local_names(), &mut ListReader::default());
+        let _ = decode_any(resource, &id, &payload);
     }
 }
 

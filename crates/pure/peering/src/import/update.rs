@@ -6,7 +6,7 @@ use state::ImportedService;
 use wire::peerstream::replication_message::Delta;
 
 use super::rows::InstanceRows;
-use super::{ImportError, MAX_NAME_LEN};
+use super::{ImportError, MAX_NAME_LEN, SkippedInstances};
 use crate::delta::{RangeDigests, RangeSet, removed_keys};
 use crate::proof::Digest;
 
@@ -45,21 +45,28 @@ pub struct ServiceDelta {
 pub(crate) struct PartialDelta {
     rows: InstanceRows,
     removed: Vec<(NodeName, Str)>,
+    pub(crate) skipped: SkippedInstances,
     pub(crate) parts: u32,
     pub(crate) bytes: usize,
 }
 
 impl PartialDelta {
-    /// Adds the next part, whose payload was decoded to `upserts`.
+    /// Adds the next part, whose payload was decoded to `upserts` and `skipped`.
     pub(crate) fn add(
         &mut self,
         upserts: ImportedService,
+        skipped: SkippedInstances,
         part: &Delta,
     ) -> Result<(), ImportError> {
         self.parts += 1;
         for row in upserts.instances {
             let bytes = self.rows.insert(row).approximate_bytes();
             self.charge(bytes)?;
+        }
+        // The stored version of an instance that has become invalid would never be updated again.
+        for (node, id) in self.skipped.append(skipped) {
+            self.charge(REMOVAL_BYTES + node.len() + id.len())?;
+            self.removed.push((node, id));
         }
         for key in removed_keys(&part.removed) {
             let (node, id) = key?;

@@ -7,7 +7,9 @@ use imbl::OrdSet;
 use model::{ServiceName, Str, catalog::SIDECAR_SUFFIX};
 use wire::fields::put_field;
 
-use crate::{ExportSource, resource::ENTRIES_FIELD};
+use crate::import::MAX_NAME_LEN;
+use crate::truncate::truncate_untrusted;
+use crate::{ExportSource, Listing, resource::ENTRIES_FIELD};
 
 /// Maximum number of stale names that are tracked individually. Above this limit, the whole list is
 /// read from the store again.
@@ -23,6 +25,8 @@ pub(super) struct ExportList {
     /// Lowercase names of the services whose export status must be read again.
     stale: BTreeSet<Str>,
     all_stale: bool,
+    /// Lowercase names of the exports that are left out, because the peer could not use them.
+    omitted: BTreeSet<Str>,
 }
 
 /// Result of re-reading the stale names.
@@ -64,16 +68,35 @@ impl ExportList {
         self.all_stale = true;
     }
 
-    /// Re-reads the stale names from `source`.
-    pub(super) fn refresh(&mut self, source: &dyn ExportSource) -> ListRefresh {
+    /// Describes the exports that are left out of the list.
+    pub(super) fn problem(&self) -> Option<String> {
+        let first = truncate_untrusted(self.omitted.first()?);
+        Some(format!(
+            "{} of the exported services cannot be sent, because a name is longer than \
+             {MAX_NAME_LEN} bytes or has slashes that would read as a namespace; rename or \
+             unexport them, starting with {first:?}",
+            self.omitted.len()
+        ))
+    }
+
+    /// Re-reads the stale names from `source`. `limits_names` is `true` for a Proconsul peer, which
+    /// imports no long name, and up to release 0.6 rejects the whole list for one.
+    pub(super) fn refresh(&mut self, source: &dyn ExportSource, limits_names: bool) -> ListRefresh {
         let stale = std::mem::take(&mut self.stale);
-        let (previous, found) = if std::mem::take(&mut self.all_stale) {
-            (std::mem::take(&mut self.by_lowercase), source.services())
+        let (previous, Listing { mut names, ambiguous }) = if std::mem::take(&mut self.all_stale) {
+            self.omitted.clear();
+            (std::mem::take(&mut self.by_lowercase), source.listing(None))
         } else {
+            for name in &stale {
+                self.omitted.remove(name);
+            }
             let previous = stale.iter().filter_map(|name| self.by_lowercase.remove_entry(name));
-            (previous.collect(), source.services_among(&stale))
+            (previous.collect(), source.listing(Some(&stale)))
         };
-        let current = by_lowercase(found);
+        let too_long = names.extract_if(.., |name| limits_names && name.len() > MAX_NAME_LEN);
+        let omitted = too_long.chain(ambiguous);
+        self.omitted.extend(omitted.map(|name| Str::from(ServiceName::of(&name).folded())));
+        let current = by_lowercase(names);
         let sorted = |names: &BTreeMap<Str, Str>| names.values().cloned().collect::<BTreeSet<_>>();
         let (old, new) = (sorted(&previous), sorted(&current));
         let removed: Vec<Str> = old.difference(&new).cloned().collect();

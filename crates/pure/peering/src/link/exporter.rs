@@ -393,7 +393,7 @@ impl Exporter {
         if self.list.is_stale() {
             self.follow_hiding(source.is_hidden());
         }
-        let refresh = self.list.is_stale().then(|| self.list.refresh(source));
+        let refresh = self.list.is_stale().then(|| self.list.refresh(source, self.supports_proofs));
         if std::mem::take(&mut self.gateways_are_stale) {
             let old = std::mem::replace(&mut self.gateways, source.gateways());
             let both = old.as_deref().zip(self.gateways.as_deref());
@@ -405,6 +405,7 @@ impl Exporter {
             }
         }
         let Some(refresh) = refresh else { return };
+        status.omitted_exports = self.list.problem();
         for name in &refresh.removed {
             self.unlist(name);
             status.too_large.remove(name);

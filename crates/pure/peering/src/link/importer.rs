@@ -1,6 +1,7 @@
 //! Importing half of a link. Resources are imported in order, and each is ACKed or NACKed once its
 //! import completes (docs/internals/peering-protocol.md, "Acknowledgements").
 
+mod decode;
 mod deltas;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -10,7 +11,6 @@ use model::catalog::SIDECAR_SUFFIX;
 use model::import_quota::ImportLimits;
 use state::{ImportedService, imports::Withheld};
 use wire::Message;
-use wire::peerstream::Operation;
 use wire::peerstream::replication_message::{Mismatch, Proof, Request, Response};
 use wire::status::Status;
 
@@ -21,10 +21,12 @@ use super::repairs::Repairs;
 use super::status::{LinkStatus, NackRecord};
 use super::window::MAX_IN_FLIGHT_FRAMES;
 use crate::identity::qualified_proxy_name;
-use crate::import::{self, ListReader, LocalNames, instance_cost, qualified_name};
+use crate::import::{
+    self, ListReader, LocalNames, SkippedInstances, instance_cost, qualified_name,
+};
 use crate::proof::{self, Digest, ImportedDigests, ProofKey};
 use crate::truncate::truncate_untrusted;
-use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
+use crate::{Code, ImportRequest, PeerList, Resource};
 
 use deltas::{MismatchCause, PendingDelta};
 
@@ -119,6 +121,8 @@ struct PendingResponse {
     /// The resource's key and digest, used to verify the peer's freshness proofs.
     proof_entry: Option<(ProofKey, Digest)>,
     result: Option<Result<(), Rejection>>,
+    /// The reason for rejecting a service that is imported without its invalid instances.
+    skipped: Option<String>,
     /// The instances that exceeded the quota, if that is the reason for the rejection.
     withheld: Option<Withheld>,
     delta: Option<PendingDelta>,
@@ -187,7 +191,9 @@ impl Importer {
     pub(super) fn on_response(&mut self, response: Response) -> Result<Vec<Effect>, Rejection> {
         let entries = self.pending.len().saturating_add(self.acks.len());
         let length = response.encoded_len();
-        let decoded = self.decode(&response);
+        let mut skipped = SkippedInstances::default();
+        let is_alias = self.lists.is_alias(&response.resource_id);
+        let decoded = self.decode(&response, is_alias, &mut skipped);
         let bytes = decoded
             .as_ref()
             .map_or(0, estimate_row_bytes)
@@ -211,14 +217,15 @@ impl Importer {
             nonce: response.nonce.clone(),
             bytes,
             list: None,
-            proof_entry: proof_entry(&response),
+            proof_entry: proof_entry(&response, is_alias),
             result: None,
+            skipped: None,
             withheld: None,
             delta: None,
             mismatch: None,
         };
         let mut effects = Vec::new();
-        match self.assemble(&response, decoded, &mut pending) {
+        match self.assemble(&response, decoded, skipped, &mut pending) {
             Ok(None) => {
                 let Response { nonce: response_nonce, resource_url, .. } = response;
                 self.queue_ack(Request { response_nonce, resource_url, ..Request::default() });
@@ -328,48 +335,6 @@ impl Importer {
         self.proxies.take_if(|proxies| proxies.len() > MAX_TRACKED_PROXIES);
     }
 
-    fn decode(&mut self, response: &Response) -> Result<ImportRequest, Rejection> {
-        let invalid = |message| Rejection { code: Code::InvalidArgument, message };
-        let (url, id) =
-            (truncate_untrusted(&response.resource_url), truncate_untrusted(&response.resource_id));
-        let Some(resource) = Resource::from_url(&response.resource_url) else {
-            return Err(invalid(format!("received response for unknown resource type {url:?}")));
-        };
-        if response.nonce.is_empty() {
-            return Err(invalid(format!("received response without a nonce for: {url}:{id}")));
-        }
-        if response.operation != Operation::Upsert as i32 {
-            let operation = match response.operation {
-                0 => Operation::Unspecified.as_str_name().to_owned(),
-                number => number.to_string(),
-            };
-            return Err(invalid(format!("unsupported operation: {operation:?}")));
-        }
-        if let Some(unchanged) = &response.unchanged {
-            let name = import::imported_name(&response.resource_id);
-            return match (resource, unchanged.fingerprint[..].try_into(), unchanged.digest.len()) {
-                (Resource::ExportedService, Ok(fingerprint), 16) => {
-                    Ok(ImportRequest::Unchanged(name, fingerprint))
-                }
-                _ => Err(invalid(format!("received an invalid fingerprint for: {url}:{id}"))),
-            };
-        }
-        let Some(payload) = &response.resource else {
-            return Err(invalid("received upsert response with no content".to_owned()));
-        };
-        let decoded = match resource {
-            Resource::ServerAddresses if !self.is_dialer => Err(ImportError::DialingMode),
-            _ => import::decode_upsert(
-                resource,
-                &response.resource_id,
-                payload,
-                &self.local,
-                &mut self.lists,
-            ),
-        };
-        decoded.map_err(|cause| upsert_error(url, id, &cause.to_string()))
-    }
-
     /// Records the result of an import. Unknown tickets are ignored.
     pub(super) fn on_import_result(
         &mut self,
@@ -378,12 +343,8 @@ impl Importer {
         now: u64,
         status: &mut LinkStatus,
     ) {
-        let found = self.pending.iter_mut().find(|pending| pending.ticket == ticket);
-        if let Some(pending) = found
-            && pending.result.is_none()
-        {
-            pending.result =
-                Some(result.map_err(|cause| upsert_error(&pending.url, &pending.id, &cause)));
+        if let Some(pending) = self.pending.iter_mut().find(|pending| pending.ticket == ticket) {
+            pending.complete(result);
         }
         self.ack_completed(now, status);
     }
@@ -528,6 +489,7 @@ impl Importer {
         self.repairs.retain_listed(&list);
         self.imported.apply_list(&list);
         status.imported = list;
+        status.omitted_imports = self.lists.problem().map(str::to_owned);
     }
 
     /// Returns `true` if the digest in the peer's freshness proof matches the digest of the
@@ -552,9 +514,13 @@ impl Importer {
 
 /// Returns the key and digest that a response contributes to freshness proof verification, or
 /// `None` for an unknown resource type.
-fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
+fn proof_entry(response: &Response, is_alias: bool) -> Option<(ProofKey, Digest)> {
     let resource = Resource::from_url(&response.resource_url)?;
     let key = match resource {
+        // The rejection of an alias must not mark the other service as outdated.
+        Resource::ExportedService if is_alias => {
+            ProofKey::Service(QualifiedName::in_default_namespace(&response.resource_id))
+        }
         Resource::ExportedService => {
             ProofKey::Service(import::imported_name(&response.resource_id).case_folded())
         }

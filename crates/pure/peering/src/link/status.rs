@@ -91,6 +91,12 @@ pub struct LinkStatus {
     pub too_large: BTreeMap<Str, usize>,
     /// Resources that the peer reports as too large to send, with their sizes in bytes.
     pub too_large_at_peer: BTreeMap<Str, u64>,
+    /// Describes the local exports that are not sent, because the peer could not use their names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omitted_exports: Option<String>,
+    /// Describes the names on the peer's service list that cannot be imported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omitted_imports: Option<String>,
     /// `true` while the local store accepts no writes.
     #[serde(default)]
     pub cannot_write: bool,

@@ -8,6 +8,7 @@ mod flow;
 mod inquiries;
 mod lists;
 mod namespaces;
+mod odd_members;
 mod oversized;
 mod proofs;
 mod random;

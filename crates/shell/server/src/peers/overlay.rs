@@ -280,7 +280,9 @@ fn live_status(
             .or_else(|| link.and_then(peer_cannot_write))
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(too_large_at_peer))
-            .or_else(|| link.and_then(rejected)),
+            .or_else(|| link.and_then(rejected))
+            .or_else(|| link?.omitted_exports.clone())
+            .or_else(|| link?.omitted_imports.clone()),
         outage_started_at: record.down_since.map(wall),
         reconnects: record.established_streams.saturating_sub(1),
         unverified_since: None,

@@ -6,7 +6,9 @@ use wire::peerstream::replication_message::Response;
 
 use super::{Importer, PendingResponse, Rejection, upsert_error};
 use crate::delta::proof_digest;
-use crate::import::{MAX_NAME_LEN, MAX_UPDATE_BYTES, PartialDelta, qualified_name};
+use crate::import::{
+    MAX_NAME_LEN, MAX_UPDATE_BYTES, PartialDelta, SkippedInstances, qualified_name,
+};
 use crate::link::event::{DeltaMismatch, Ticket};
 use crate::link::open_updates::PART_TIMEOUT_MS;
 use crate::link::status::{LinkStatus, NackRecord};
@@ -46,6 +48,14 @@ pub(super) enum MismatchCause {
 }
 
 impl PendingResponse {
+    /// Records the result of the import, unless there is one. Skipped instances make it a failure.
+    pub(super) fn complete(&mut self, result: Result<(), String>) {
+        if self.result.is_none() {
+            let result = result.and_then(|()| self.skipped.take().map_or(Ok(()), Err));
+            self.result = Some(result.map_err(|cause| upsert_error(&self.url, &self.id, &cause)));
+        }
+    }
+
     fn mismatch(&mut self, cause: MismatchCause, reason: &str) -> Rejection {
         self.mismatch = Some(cause);
         let message = format!("service {:?} {reason}", truncate_untrusted(&self.id));
@@ -64,6 +74,7 @@ impl Importer {
         &mut self,
         response: &Response,
         decoded: Result<ImportRequest, Rejection>,
+        skipped: SkippedInstances,
         pending: &mut PendingResponse,
     ) -> Result<Option<ImportRequest>, Rejection> {
         // Any response other than the next valid part ends the service's open update.
@@ -78,6 +89,7 @@ impl Importer {
             {
                 self.repairs.on_received(name.clone(), &response.resource_id, None);
             }
+            pending.skipped = skipped.problem();
             return Ok(Some(request));
         };
         let invalid = |cause: ImportError| {
@@ -94,7 +106,7 @@ impl Importer {
             let reason = "has an update with a missing part; send the update again";
             return Err(pending.mismatch(MismatchCause::OutOfSequence, reason));
         };
-        partial.add(upserts, part).map_err(invalid)?;
+        partial.add(upserts, skipped, part).map_err(invalid)?;
         let buffered_bytes = if part.more || part.part > 0 { partial.bytes } else { 0 };
         if self.buffered_bytes + self.open.bytes() + buffered_bytes > MAX_BUFFERED_BYTES {
             let reason = format!(
@@ -107,6 +119,7 @@ impl Importer {
             self.open.insert(folded, partial);
             return Ok(None);
         }
+        pending.skipped = partial.skipped.problem();
         let delta = partial.finish(name, part).map_err(invalid)?;
         if self.repairs.has_gap(&folded, delta.before) {
             let reason = "has a delta that does not follow the previous one; compare its ranges";
@@ -149,6 +162,10 @@ impl Importer {
         let cause = match (mismatch.ranges, withheld) {
             (Some(ranges), _) => MismatchCause::Compared(ranges),
             (None, Some(withheld)) => return self.on_over_quota(ticket, withheld, limits),
+            (None, None) if pending.skipped.is_some() => {
+                // The skipped instances explain the difference, and no repair would end it.
+                return pending.complete(Ok(()));
+            }
             (None, None) => {
                 self.over_quota.remove(name);
                 MismatchCause::Failed

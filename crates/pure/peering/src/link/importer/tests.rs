@@ -1,7 +1,7 @@
 //! Tests for the importing half of a link.
 
 use wire::Any;
-use wire::peerstream::{ExportedService, ExportedServiceList};
+use wire::peerstream::{ExportedService, ExportedServiceList, Operation};
 use wire::service::{CheckServiceNode, Node, NodeService};
 
 use super::*;
@@ -166,4 +166,40 @@ fn throttled_importer_reads_up_to_the_send_window() {
         importer.on_response(web).unwrap();
     }
     assert!(!importer.is_ready());
+}
+
+/// Consul sends its list first, and exports every name unchanged.
+#[test]
+fn odd_names_from_consul_affect_no_other_service() {
+    let mut importer = importer();
+    let mut status = LinkStatus::default();
+    let mut import = |response: Response| {
+        let imports = importer.on_response(response).unwrap();
+        for import in &imports {
+            let Effect::Import(ticket, _) = import else { continue };
+            importer.on_import_result(*ticket, Ok(()), 1, &mut status);
+        }
+        importer.ack_completed(1, &mut status);
+        assert!(status.outdated_services().all(|service| service.name != "web"));
+        (imports.len(), status.clone())
+    };
+    let list = |names: &[&str]| {
+        let services = names.iter().map(|name| (*name).to_owned()).collect();
+        let list = ExportedServiceList { services };
+        response(Resource::ExportedServiceList, "exported-service-list", &list)
+    };
+    let service = |id| response(Resource::ExportedService, id, &ExportedService::default());
+    let long = "x".repeat(1_100);
+
+    let (_, status) = import(list(&["a/default/db", "a/default/web", "web", &long]));
+    assert_eq!(status.imported.display_names(), ["web".into()]);
+    let problem = status.omitted_imports.unwrap();
+    assert!(problem.starts_with("3 of") && problem.ends_with("\"a/default/db\""), "{problem}");
+    assert!(import(service("web")).1.received_all);
+    // The alias has no instances, and must not remove those of `web`.
+    let (imports, status) = import(service("a/default/web"));
+    assert!(imports == 0 && status.received_all);
+
+    let (_, status) = import(list(&["web"]));
+    assert_eq!((status.omitted_imports, status.last_rejection), (None, None));
 }
