@@ -20,6 +20,7 @@ mod token;
 
 pub use keys::{Key, KeySet};
 pub use location::{Location, Token};
+pub(crate) use provider::check_claim_paths;
 pub use provider::{Keys, Provider, providers};
 pub use remote::{RemoteKeys, Roots};
 pub(crate) use requirement::unmet_reason;

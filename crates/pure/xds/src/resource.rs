@@ -108,11 +108,13 @@ pub struct Resource {
     pub fallback: Option<Box<(Fallback, Self)>>,
 }
 
-/// The kinds of replacement for a resource with Envoy extensions, which only Envoy can validate.
+/// The kinds of replacement for a resource with settings that only Envoy can validate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fallback {
     /// Has only the protective extensions, and serves calls.
     WithoutOptional,
+    /// Sends the header values literally whose variables an older Envoy lacks, and serves calls.
+    LiteralHeaders,
     /// Serves no calls.
     Closed,
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use model::{
     Str, Tenancy,
-    config_entry::{Entries, JwtIssuer, JwtRequirement},
+    config_entry::{Entries, JwtIssuer, JwtProvider, JwtRequirement},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -59,15 +59,10 @@ pub fn providers(
     partition: &str,
     requirements: &[&JwtRequirement],
 ) -> Result<Vec<Provider>, String> {
+    requirements.iter().copied().try_for_each(check_claim_paths)?;
     let mut providers: Vec<Provider> = Vec::new();
     for required in requirements.iter().flat_map(|requirement| &requirement.providers) {
         let name = &required.name;
-        if required.verify_claims.iter().any(|claim| claim.path.len() > MAX_PATH_SEGMENTS) {
-            return Err(format!(
-                "the Path of a claim for JWT provider {name:?} is too long; use at most \
-                 {MAX_PATH_SEGMENTS} segments"
-            ));
-        }
         if providers.iter().all(|provider| provider.name != *name) {
             let entry = entries.entry_as::<JwtIssuer>(&Tenancy::of_partition(partition), name);
             let entry = entry.ok_or_else(|| "it does not exist; write its config entry".to_owned());
@@ -80,6 +75,19 @@ pub fn providers(
         }
     }
     Ok(providers)
+}
+
+/// Rejects a claim whose condition would be nested too deeply for Envoy.
+pub(crate) fn check_claim_paths(requirement: &JwtRequirement) -> Result<(), String> {
+    for JwtProvider { name, verify_claims } in &requirement.providers {
+        if verify_claims.iter().any(|claim| claim.path.len() > MAX_PATH_SEGMENTS) {
+            return Err(format!(
+                "the Path of a claim for JWT provider {name:?} is too long; use at most \
+                 {MAX_PATH_SEGMENTS} segments"
+            ));
+        }
+    }
+    Ok(())
 }
 
 impl Provider {

@@ -272,6 +272,21 @@ fn rule_whose_jwt_cannot_be_enforced_fails_instead_of_falling_through() {
 }
 
 #[test]
+fn deep_claim_fails_only_its_rule_if_another_rule_has_the_same_provider() {
+    let rule = |segments: usize| {
+        let mut filters = jwt("sso", &[("role", "admin")]);
+        filters["JWT"]["Providers"][0]["VerifyClaims"][0]["Path"] = json!(vec!["a"; segments]);
+        json!({"Services": [{"Name": "api"}], "Filters": filters})
+    };
+    let mut cluster = gateway(&[json!({})]);
+    add_route(&mut cluster, "shop", &[], &[rule(16), rule(17)]);
+    let plan = plan(&cluster);
+    let failures: Vec<bool> = routes(&plan).iter().map(|it| it.failure.is_some()).collect();
+    assert_eq!(failures, [false, true]);
+    assert!(warns(&plan, "use at most 16 segments"));
+}
+
+#[test]
 fn size_of_the_routes_is_limited() {
     let mut cluster = gateway(&[json!({})]);
     let hostnames: Vec<String> = (0..400).map(|index| format!("h{index}.test")).collect();

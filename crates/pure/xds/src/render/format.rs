@@ -37,9 +37,10 @@ const PLAIN_NEWER: &str = "CUSTOM_FLAGS DOWNSTREAM_DIRECT_LOCAL_ADDRESS \
     UPSTREAM_LOCAL_IP_SAN UPSTREAM_LOCAL_URI_SAN UPSTREAM_PEER_DNS_SAN UPSTREAM_PEER_IP_SAN \
     UPSTREAM_PEER_URI_SAN";
 /// Variables whose optional argument is a time format.
-const TIMES: &str = "START_TIME START_TIME_LOCAL EMIT_TIME EMIT_TIME_LOCAL \
-    DOWNSTREAM_PEER_CERT_V_END DOWNSTREAM_PEER_CERT_V_START UPSTREAM_PEER_CERT_V_END \
-    UPSTREAM_PEER_CERT_V_START";
+const TIMES: &str = "START_TIME DOWNSTREAM_PEER_CERT_V_END DOWNSTREAM_PEER_CERT_V_START \
+    UPSTREAM_PEER_CERT_V_END UPSTREAM_PEER_CERT_V_START";
+/// Variables like [`TIMES`] that an older Envoy may lack.
+const TIMES_NEWER: &str = "START_TIME_LOCAL EMIT_TIME EMIT_TIME_LOCAL";
 /// Variables whose argument is a header name, optionally with `?` and an alternative.
 const HEADERS: &str = "REQ RESP TRAILER";
 /// The names that versions after 1.36 also have for [`HEADERS`].
@@ -47,11 +48,33 @@ const HEADERS_NEWER: &str = "REQUEST_HEADER RESPONSE_HEADER RESPONSE_TRAILER";
 /// Variables whose argument is a key. Envoy's versions differ in which of them take a length.
 const KEYS: &str = "CLUSTER_METADATA DYNAMIC_METADATA ENVIRONMENT UPSTREAM_METADATA";
 
+/// The variables that a format may use, from the fewest to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Variables {
+    None,
+    /// Those of Envoy 1.28.
+    Established,
+    /// Those of any release.
+    All,
+}
+
+impl Variables {
+    /// Returns the smallest set that has the variables of `format`, or `None` if one is invalid.
+    pub(super) fn of(format: &str) -> Option<Self> {
+        let mut sets = [Self::None, Self::Established, Self::All].into_iter();
+        sets.find(|variables| first_invalid(format, *variables).is_none())
+    }
+}
+
 /// Returns the first part of `format` that is not a known variable with a valid argument.
 pub(super) fn invalid_variable(format: &str) -> Option<&str> {
+    first_invalid(format, Variables::All)
+}
+
+fn first_invalid(format: &str, variables: Variables) -> Option<&str> {
     let mut rest = format;
     while let Some((_, after)) = rest.split_once('%') {
-        match after.strip_prefix('%').or_else(|| skip_variable(after)) {
+        match after.strip_prefix('%').or_else(|| skip_variable(after, variables)) {
             Some(next) => rest = next,
             None => return Some(after.split('%').next().unwrap_or_default()),
         }
@@ -60,7 +83,7 @@ pub(super) fn invalid_variable(format: &str) -> Option<&str> {
 }
 
 /// Returns the text after the closing `%`.
-fn skip_variable(text: &str) -> Option<&str> {
+fn skip_variable(text: &str, variables: Variables) -> Option<&str> {
     let (name, rest) = text.split_at(text.find(['(', ':', '%'])?);
     let (argument, rest) = match rest.strip_prefix('(') {
         Some(inner) => inner.split_once(')').map(|(argument, rest)| (Some(argument), rest))?,
@@ -73,13 +96,20 @@ fn skip_variable(text: &str) -> Option<&str> {
         return None;
     }
     let is_in = |list: &str| list.split(' ').any(|known| known == name);
+    let is_newer = is_in(PLAIN_NEWER) || is_in(HEADERS_NEWER) || is_in(TIMES_NEWER);
+    if variables < if is_newer { Variables::All } else { Variables::Established } {
+        return None;
+    }
+    let is_time = is_in(TIMES) || is_in(TIMES_NEWER);
     let is_valid = match argument {
-        None => !has_length && ([PLAIN, PLAIN_NEWER, TIMES, "GRPC_STATUS"].into_iter().any(is_in)),
+        None => {
+            !has_length && (is_time || [PLAIN, PLAIN_NEWER, "GRPC_STATUS"].into_iter().any(is_in))
+        }
         Some(argument) if argument.is_empty() || argument.contains(char::is_control) => false,
         Some(argument) if is_in(HEADERS) || is_in(HEADERS_NEWER) => {
             argument.splitn(2, '?').all(|name| is_token(name.strip_prefix(':').unwrap_or(name)))
         }
-        Some(argument) if is_in(TIMES) => !has_length && !has_newline_directive(argument),
+        Some(argument) if is_time => !has_length && !has_newline_directive(argument),
         Some(argument) if is_in("FILTER_STATE UPSTREAM_FILTER_STATE") => {
             let (key, encoding) = argument.split_once(':').unwrap_or((argument, "PLAIN"));
             !key.is_empty() && matches!(encoding, "PLAIN" | "TYPED")

@@ -105,7 +105,11 @@ fn adapt_routes(resource: &Resource, envoy: Release) -> Option<Resource> {
             }
         }
     }
-    Some(Resource::new(resource.name.clone(), &routes, Vec::new()))
+    let adapted = Resource::new(resource.name.clone(), &routes, Vec::new());
+    Some(match resource.fallback.as_deref() {
+        Some((kind, fallback)) => adapted.with_fallback(*kind, adapt_routes(fallback, envoy)?),
+        None => adapted,
+    })
 }
 
 /// Makes an Envoy that ignores `append_action` replace a header. It would otherwise keep the value

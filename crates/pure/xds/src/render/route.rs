@@ -13,7 +13,7 @@ use model::{
 };
 
 use super::{
-    format::{invalid_variable, is_token},
+    format::{Variables, is_token},
     matcher,
     output::Output,
     route_jwt,
@@ -23,13 +23,18 @@ use crate::{
         self, DataSource, HeaderValueOption, header_value_option::HeaderAppendAction,
         string_matcher::MatchPattern,
     },
-    resource::ResourceType,
+    release::Release,
+    resource::{Fallback, Resource, ResourceType},
 };
 
 /// Envoy's limit on the name and on the value of an added header, in bytes.
 const MAX_HEADER_BYTES: usize = 16_384;
 /// Envoy's limit on the headers that one route adds.
 const MAX_ADDED_HEADERS: usize = 1000;
+/// Envoy's limit on the name of a query parameter in a condition, in bytes.
+const MAX_PARAMETER_NAME_BYTES: usize = 1024;
+/// The first Envoy that has all of [`Variables::Established`].
+const ESTABLISHED_VARIABLES: Release = Release(1, 28);
 const INVALID_ROUTE: &str = "the route's configuration is invalid; see the agent's log\n";
 const STATUS_CONDITION: &str = "retriable-status-codes";
 
@@ -39,6 +44,10 @@ type Headers = (Vec<HeaderValueOption>, Vec<String>);
 struct RouteRenderer<'a> {
     name: &'a str,
     jwt_providers: Option<&'a [Provider]>,
+    /// A header value with other variables is sent literally.
+    allowed: Variables,
+    /// The variables that the rendered header values need.
+    used: Variables,
     output: &'a mut Output,
 }
 
@@ -48,12 +57,30 @@ pub(super) fn render(http: &Http, output: &mut Output) {
     if output.resources.get(ResourceType::Route, name).is_some() {
         return;
     }
-    let mut renderer = RouteRenderer { name, jwt_providers: http.jwt_providers.as_deref(), output };
+    let resource = with_variables(http, Variables::All, output);
+    output.resources.insert(ResourceType::Route, resource);
+}
+
+/// Envoy rejects all routes for one variable that its release lacks. Routes with such variables
+/// therefore get a fallback without them, which keeps the other services' routes current.
+fn with_variables(http: &Http, allowed: Variables, output: &mut Output) -> Resource {
+    let name = &http.route_name;
+    let jwt_providers = http.jwt_providers.as_deref();
+    let envoy = output.envoy;
+    let mut renderer =
+        RouteRenderer { name, jwt_providers, allowed, used: Variables::None, output };
     let mut seen = BTreeSet::new();
     let hosts = http.virtual_hosts.iter().filter_map(|host| renderer.virtual_host(host, &mut seen));
     let message =
         proto::RouteConfiguration { name: name.to_string(), virtual_hosts: hosts.collect() };
-    output.add(ResourceType::Route, name, &message);
+    let resource = Resource::new(name.clone(), &message, Vec::new());
+    let fewer = match renderer.used {
+        Variables::All => Variables::Established,
+        Variables::Established if envoy < ESTABLISHED_VARIABLES => Variables::None,
+        Variables::Established | Variables::None => return resource,
+    };
+    let fallback = with_variables(http, fewer, &mut Output::new(envoy));
+    resource.with_fallback(Fallback::LiteralHeaders, fallback)
 }
 
 impl RouteRenderer<'_> {
@@ -67,6 +94,10 @@ impl RouteRenderer<'_> {
             |domain: &&Str| is_one_line(domain) && seen.insert(domain.to_ascii_lowercase());
         let domains: Vec<String> = host.domains.iter().filter(is_new).map(Str::to_string).collect();
         if domains.is_empty() {
+            self.output.warn(format!(
+                "{} does not serve {:?}: its hosts are invalid or belong to other services",
+                self.name, host.name
+            ));
             return None;
         }
         let mut message =
@@ -117,6 +148,12 @@ impl RouteRenderer<'_> {
     fn forwarding(&mut self, route: &Route) -> Result<proto::Route, String> {
         if let Some(problem) = route_problem(&route.matching) {
             return Err(problem);
+        }
+        if route.matching.query_param.iter().any(has_long_name) {
+            return Err(format!(
+                "the name of a query parameter is longer than Envoy's limit of \
+                 {MAX_PARAMETER_NAME_BYTES} bytes; shorten it"
+            ));
         }
         if !is_one_line(&route.prefix_rewrite) {
             return Err("PrefixRewrite has a line break or NUL".into());
@@ -197,7 +234,9 @@ impl RouteRenderer<'_> {
         for ((name, value), action) in appended.chain(replaced) {
             let mut value = value.to_string();
             // The value may be a credential, so no message shows it.
-            if invalid_variable(&value).is_some() {
+            if let Some(used) = Variables::of(&value).filter(|used| *used <= self.allowed) {
+                self.used = self.used.max(used);
+            } else {
                 self.output.warn(format!(
                     "a route of {} sends the header {name:?} literally, because its value has a % \
                      that starts no known variable; write %% for %",
@@ -256,10 +295,13 @@ fn valid_conditions(matching: &HttpRouteMatch) -> HttpRouteMatch {
 
 fn route_match(matching: &HttpRouteMatch) -> proto::RouteMatch {
     let headers = matching.header.iter().map(header_matcher);
+    let (long, parameters): (Vec<_>, Vec<_>) =
+        matching.query_param.iter().partition(|parameter| has_long_name(parameter));
+    let headers = headers.chain(long.into_iter().map(target_mentions));
     let mut message = proto::RouteMatch {
         case_sensitive: matching.case_insensitive.then_some(false),
         headers: headers.chain(matcher::methods(&matching.methods)).collect(),
-        query_parameters: matching.query_param.iter().map(parameter_matcher).collect(),
+        query_parameters: parameters.into_iter().map(parameter_matcher).collect(),
         ..Default::default()
     };
     match (&*matching.path_exact, &*matching.path_prefix, &*matching.path_regex) {
@@ -282,6 +324,17 @@ fn header_matcher(header: &RouteHeader) -> proto::HeaderMatcher {
         false,
     );
     matcher::header(&header.name, value, header.invert)
+}
+
+fn has_long_name(parameter: &RouteParameter) -> bool {
+    parameter.name.len() > MAX_PARAMETER_NAME_BYTES
+}
+
+/// Matches the requests that may have a parameter which Envoy cannot match. Its route fails them,
+/// and without this condition would fail all others too.
+fn target_mentions(parameter: &RouteParameter) -> proto::HeaderMatcher {
+    let name = matcher::string(MatchPattern::Contains(parameter.name.to_string()), false);
+    matcher::header(":path", Some(name), false)
 }
 
 fn parameter_matcher(parameter: &RouteParameter) -> proto::QueryParameterMatcher {
@@ -328,6 +381,9 @@ fn hash_policy(policy: &HashPolicy) -> Result<proto::HashPolicy, String> {
             };
             let ttl = ttl.map(proto::duration);
             let path = cookie.path.to_string();
+            if !is_one_line(&path) {
+                return Err(format!("the Path of the cookie {name:?} has a line break or NUL"));
+            }
             message.cookie = Some(proto::HashCookie { name, ttl, path });
         }
         field => return Err(format!("the hash policy {field:?} with value {name:?} is invalid")),

@@ -2,11 +2,14 @@
 
 use mesh::{
     BindAddress, HostPort,
-    plan::{ChainMatch, Forwarding, Route, UpstreamTls},
+    plan::{ChainMatch, Forwarding, Route, Update, UpstreamTls},
 };
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
-use xds::{Renderer, ResourceType, proto};
+use xds::{
+    Fallback, Release, Renderer, ResourceType,
+    proto::{self, Message},
+};
 
 use crate::fixture::*;
 
@@ -40,6 +43,53 @@ fn invalid_condition_fails_the_requests_that_meet_the_others() {
     assert_eq!(matching.prefix.as_deref(), Some("/admin"));
     assert_eq!(matching.headers.iter().map(|header| &header.name).collect::<Vec<_>>(), ["b"]);
     assert_warns(&renderer, "(?=x)");
+}
+
+#[test]
+fn long_parameter_name_fails_only_the_requests_that_mention_it() {
+    let render = |name: &str| {
+        let parameters = json!([{"Name": name, "Exact": "1"}, {"Name": "b", "Present": true}]);
+        let matching = from_value(json!({"QueryParam": parameters})).unwrap();
+        render_route(Route { matching, ..Route::to_cluster("db".into()) })
+    };
+    assert!(render(&"a".repeat(1_024)).1.route.is_some());
+    let name = "a".repeat(1_025);
+    let (renderer, route) = render(&name);
+    assert_eq!((route.route, route.direct_response.unwrap().status), (None, 503));
+    let proto::RouteMatch { headers, query_parameters, .. } = route.r#match.unwrap();
+    assert_eq!(query_parameters.iter().map(|it| &it.name).collect::<Vec<_>>(), ["b"]);
+    let pattern = headers[0].string_match.clone().unwrap().match_pattern;
+    let contains = proto::string_matcher::MatchPattern::Contains(name);
+    assert_eq!((&*headers[0].name, pattern), (":path", Some(contains)));
+    assert_warns(&renderer, "the name of a query parameter is longer");
+}
+
+#[test]
+fn routes_with_variables_that_envoy_may_lack_fall_back_to_literal_values() {
+    let versions = |envoy: Release, values: Value| {
+        let mut plan = plan();
+        chain(&mut plan).forwarding = http(vec![with_headers(json!({"Set": values}))]);
+        let mut renderer = Renderer::default().for_release(envoy);
+        renderer.apply(&Update { leaves: vec![leaf("key")], ..with_plan(&plan) });
+        let first = renderer.resources().get(ResourceType::Route, "routes");
+        let all = std::iter::successors(first, |routes| {
+            let (kind, fallback) = routes.fallback.as_deref()?;
+            assert_eq!(*kind, Fallback::LiteralHeaders);
+            Some(fallback)
+        });
+        let values = all.map(|routes| {
+            let mut routes = proto::RouteConfiguration::decode(&*routes.encoded).unwrap();
+            let added = routes.virtual_hosts.remove(0).routes.remove(0).request_headers_to_add;
+            added.into_iter().map(|it| it.header.unwrap().value).collect::<Vec<_>>().join(" ")
+        });
+        values.collect::<Vec<_>>()
+    };
+    let both = || json!({"a": "%TRACE_ID%", "b": "%PROTOCOL%"});
+    let all = ["%TRACE_ID% %PROTOCOL%", "%%TRACE_ID%% %PROTOCOL%", "%%TRACE_ID%% %%PROTOCOL%%"];
+    assert_eq!(versions(Release(1, 27), both()), all);
+    assert_eq!(versions(Release(1, 28), both()), all[..2]);
+    assert_eq!(versions(Release(1, 28), json!({"b": "%PROTOCOL%"})), ["%PROTOCOL%"]);
+    assert_eq!(versions(Release(1, 27), json!({"b": "5%%"})), ["5%%"]);
 }
 
 #[test]

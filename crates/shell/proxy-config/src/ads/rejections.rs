@@ -60,6 +60,7 @@ impl InboundResources {
         let Rejection { kind, message } = worst.rejection;
         let consequence = match worst.fallback {
             Some(Fallback::WithoutOptional) => "it runs without its optional Envoy extensions",
+            Some(Fallback::LiteralHeaders) => "it sends headers with newer variables literally",
             Some(Fallback::Closed) => "it is closed until Envoy accepts it",
             None => "the calls that need it fail or follow its previous version",
         };

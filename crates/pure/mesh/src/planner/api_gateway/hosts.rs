@@ -192,6 +192,8 @@ impl<'e> Hosts<'e> {
                 "its JWT requirement names no provider; add Providers, or remove JWT".into()
             );
         }
+        // Check every requirement, also one whose providers an earlier rule has added.
+        requirements.iter().try_for_each(jwt::check_claim_paths)?;
         let has_new_provider = |requirement: &&JwtRequirement| {
             requirement.providers.iter().any(|it| !self.providers.contains_key(&it.name))
         };
