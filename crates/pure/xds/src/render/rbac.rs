@@ -25,7 +25,7 @@ use self::{
     grants::Grant,
 };
 pub(super) use self::{grants::Grants, removed::Removed};
-use super::{cel, jwt, older, output::Output};
+use super::{cel, jwt, matcher, older, output::Output};
 use crate::{
     proto::{
         Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, Message, NetworkRbac,
@@ -292,7 +292,8 @@ fn verdict<'a>(rule: &'a Rule, layer: Layer, output: &mut Output) -> Verdict<'a>
     if layer == Layer::Network || !rule.decides_requests() {
         return if rule.allows() { Verdict::Allow } else { Verdict::Deny };
     }
-    match rule.permissions_problem() {
+    let patterns = permission::patterns(&rule.source.permissions);
+    match rule.permissions_problem().or_else(|| matcher::latin1_problem(patterns, output.envoy)) {
         None => Verdict::ByRequest(rule),
         Some(problem) => {
             output.warn(format!("the intention {rule} denies every request: {problem}"));

@@ -133,7 +133,7 @@ impl RouteRenderer<'_> {
     fn route(&mut self, route: &Route) -> proto::Route {
         if route.failure.is_some() {
             // Add no warning here, because the plan already has one for this failure.
-            return direct_response(&route.matching, 503, INVALID_ROUTE);
+            return self.unavailable(&route.matching);
         }
         self.forwarding(route).unwrap_or_else(|problem| self.failing(&route.matching, &problem))
     }
@@ -142,11 +142,15 @@ impl RouteRenderer<'_> {
     /// route would send those requests to the service of a later one.
     fn failing(&mut self, matching: &HttpRouteMatch, problem: &str) -> proto::Route {
         self.output.warn(format!("a route of {} answers 503: {problem}", self.name));
-        direct_response(matching, 503, INVALID_ROUTE)
+        self.unavailable(matching)
+    }
+
+    fn unavailable(&self, matching: &HttpRouteMatch) -> proto::Route {
+        direct_response(&valid_conditions(matching, self.output.envoy), 503, INVALID_ROUTE)
     }
 
     fn forwarding(&mut self, route: &Route) -> Result<proto::Route, String> {
-        if let Some(problem) = route_problem(&route.matching) {
+        if let Some(problem) = condition_problem(&route.matching, self.output.envoy) {
             return Err(problem);
         }
         if route.matching.query_param.iter().any(has_long_name) {
@@ -257,7 +261,7 @@ impl RouteRenderer<'_> {
 fn direct_response(matching: &HttpRouteMatch, status: u32, body: &str) -> proto::Route {
     let body = Some(DataSource::inline(body));
     proto::Route {
-        r#match: Some(route_match(&valid_conditions(matching))),
+        r#match: Some(route_match(matching)),
         direct_response: Some(proto::DirectResponseAction { status, body }),
         ..Default::default()
     }
@@ -278,10 +282,18 @@ fn is_modifiable(name: &str) -> bool {
     is_token(name) && name.len() <= MAX_HEADER_BYTES && !name.eq_ignore_ascii_case("host")
 }
 
+/// Returns the reason that Envoy would reject one of the conditions.
+fn condition_problem(matching: &HttpRouteMatch, envoy: Release) -> Option<String> {
+    let headers = matching.header.iter().map(|header| &header.regex);
+    let parameters = matching.query_param.iter().map(|parameter| &parameter.regex);
+    let patterns = headers.chain(parameters).chain([&matching.path_regex]);
+    route_problem(matching).or_else(|| matcher::latin1_problem(patterns, envoy))
+}
+
 /// Returns `matching` without the conditions that Envoy would reject.
-fn valid_conditions(matching: &HttpRouteMatch) -> HttpRouteMatch {
+fn valid_conditions(matching: &HttpRouteMatch, envoy: Release) -> HttpRouteMatch {
     let any = HttpRouteMatch::default;
-    let is_valid = |single: HttpRouteMatch| route_problem(&single).is_none();
+    let is_valid = |single: HttpRouteMatch| condition_problem(&single, envoy).is_none();
     let mut valid = matching.clone();
     if !is_valid(HttpRouteMatch { path_regex: valid.path_regex.clone(), ..any() }) {
         valid.path_regex = Str::default();

@@ -79,6 +79,12 @@ fn first_match(steps: &[(Permission, bool)]) -> Option<Permission> {
     combine(Rule::OrRules, first_match(earlier).into_iter().chain(later))
 }
 
+/// Iterates over the regular expressions of `permissions`, including the empty ones.
+pub(super) fn patterns(permissions: &[IntentionPermission]) -> impl Iterator<Item = &Str> {
+    let conditions = permissions.iter().filter_map(|permission| permission.http.as_ref());
+    conditions.flat_map(|http| http.header.iter().map(|it| &it.regex).chain([&http.path_regex]))
+}
+
 fn conditions(permission: &IntentionPermission) -> Permission {
     let Some(http) = &permission.http else { return any() };
     let path = matcher::first_set(
