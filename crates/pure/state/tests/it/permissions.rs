@@ -9,7 +9,7 @@ use model::{
     txn::{CatalogVerb, KvVerb},
 };
 use serde_json::json;
-use state::{AclCommand, Command, Store};
+use state::{AclCommand, Command, Envelope, RequestId, Store, digest};
 
 use super::samples;
 
@@ -192,24 +192,30 @@ fn command_that_requires_no_permission_needs_no_log_entry() {
     let candidates = [samples.clone(), idle_commands()].concat();
     let mut store = Store::default();
     let mut unprivileged = BTreeSet::new();
+    let mut applied_count = 1_000;
     for (position, sample) in samples.into_iter().enumerate() {
         let index = position as u64 + 2;
+        let mut applied = store.clone();
         for command in &candidates {
             let required = command.required_permissions(&store);
             let is_open = required.is_met(&Caller::ANONYMOUS, &|_| false);
             assert_eq!(required.is_unconditional(), is_open, "{command:?}");
             if is_open {
                 unprivileged.insert(command.name());
-                let envelope = samples::envelope(position, command.clone());
+                // A cached reply would hide the effect of the next command.
+                let request_id = RequestId(index, applied_count);
+                applied_count += 1;
+                let envelope =
+                    Envelope { request_id, ..samples::envelope(position, command.clone()) };
                 let reply = command.reply_without_effect(&store, envelope.request_id, None);
-                assert_eq!(reply, Some(store.clone().apply(index, &envelope).reply), "{command:?}");
+                assert_eq!(reply, Some(applied.apply(index, &envelope).reply), "{command:?}");
             }
         }
-        // A command with an effect must reach the log.
-        let envelope = samples::envelope(position, sample);
-        let reply = envelope.command.reply_without_effect(&store, envelope.request_id, None);
-        let has_effect = !store.apply(index, &envelope).touched.is_empty();
-        assert!(!has_effect || reply.is_none(), "{:?}", envelope.command);
+        // Compare the tables, because the leader would lose a write that reports no touched row.
+        let [before, after] = [&store, &applied].map(|it| digest::compute(it).unwrap());
+        let differing = before.differing_tables(&after).unwrap();
+        assert_eq!(differing.len(), 1, "only the index and the time may differ: {differing:?}");
+        store.apply(index, &samples::envelope(position, sample));
     }
     let expected = "Acl CoordinatesPut PreparedQueryDelete Register ServiceExportDelete \
         SessionDestroy Txn";
