@@ -355,7 +355,9 @@ impl CaManager {
         }
         let ca = self.wait_for_ca().await?;
         let index = signing_index::next(&self.replica, rt::unix_millis()).await;
-        let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;
+        let partition = leaf::charged_partition(&self.replica.store(), &request);
+        let limit = ca.settings().signing_limit();
+        let _permit = self.signing_limiter.acquire(limit, &partition).await?;
         if let Some(host) = host {
             Box::pin(leaf::record_for_removal(&self.replica, host, &request)).await?;
         }

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use mesh::plan::{INGRESS_WILDCARD, Identity, certified_name};
 use model::{
-    ConfigEntry, ServiceKind, Tenancy, Timestamp,
+    ConfigEntry, ServiceKind, Str, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
     connect::ServiceId,
     intention::Service,
     join::HostId,
+    tenancy::default_name,
 };
 use pki::{IngressCsr, LeafCsr};
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,18 @@ impl SignLeaf {
 fn service_of(id: &ServiceId) -> Service {
     let tenancy = Tenancy { partition: id.partition.clone(), namespace: id.namespace.clone() };
     Service { name: id.name.clone().into(), tenancy }
+}
+
+/// Returns the partition whose turn at the signing limit a request takes. A name that is no
+/// partition counts as the default one, so that a caller cannot invent more turns.
+pub(super) fn charged_partition(store: &Store, request: &LeafCsr) -> Str {
+    let partition = match request {
+        LeafCsr::Agent(request) => &request.id.partition,
+        LeafCsr::MeshGateway(request) => &request.id.partition,
+        LeafCsr::Service(request) => &request.service().partition,
+        LeafCsr::Ingress(request) => &request.service.partition,
+    };
+    if store.has_partition(partition) { partition.clone() } else { default_name() }
 }
 
 /// Makes sure that a removal of `host` will deny the requested certificate. Proxies get only the
