@@ -193,6 +193,8 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::GatewayTunnels
         | TableId::PeerTunnels
         | TableId::PeeringHistory
+        | TableId::HistoryPartitions
+        | TableId::FormerGroups
         | TableId::Changes
         | TableId::AgentCa
         | TableId::GossipKeyring

@@ -19,6 +19,7 @@ mod config_rows;
 mod config_validation;
 mod coordinates;
 mod derived_indexes;
+mod former_groups;
 pub(crate) mod former_peers;
 pub mod gateway_verification;
 pub mod gossip_keyring;
@@ -56,6 +57,7 @@ mod restored_delays;
 pub mod route_status;
 mod service_exports;
 mod session;
+mod shares;
 pub mod tenancy;
 mod tenancy_cleanup;
 mod token_rotation;
@@ -78,8 +80,8 @@ use self::{
 use crate::{
     Annotations, ApplyError, Command, Envelope, Reply, Store, TableId,
     apply_version::{
-        CHANGES_VERSION, PEER_GROUPS_VERSION, PEERING_HISTORY_VERSION, REMOVALS_VERSION,
-        VIRTUAL_IPS_VERSION,
+        CHANGES_VERSION, FORMER_GROUPS_VERSION, PARTITION_SHARES_VERSION, PEER_GROUPS_VERSION,
+        PEERING_HISTORY_VERSION, REMOVALS_VERSION, VIRTUAL_IPS_VERSION,
     },
     feed::record_changes,
     feed_history::Histories,
@@ -332,6 +334,8 @@ const fn is_on_all_servers(table: TableId, version: u32) -> bool {
         TableId::PeeringHistory => version >= PEERING_HISTORY_VERSION,
         TableId::PeerGroups | TableId::PeerGroupMembers => version >= PEER_GROUPS_VERSION,
         TableId::Changes => version >= CHANGES_VERSION,
+        TableId::HistoryPartitions => version >= PARTITION_SHARES_VERSION,
+        TableId::FormerGroups => version >= FORMER_GROUPS_VERSION,
         _ => true,
     }
 }

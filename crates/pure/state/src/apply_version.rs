@@ -59,6 +59,12 @@ pub(crate) const OLD_FAULTS_VERSION: u32 = 11;
 /// First version with the record of changes.
 pub(crate) const CHANGES_VERSION: u32 = 10;
 
+/// First version in which the partitions share each table that is bounded for the whole cluster.
+pub(crate) const PARTITION_SHARES_VERSION: u32 = 11;
+
+/// First version that records the group of a member whose peering ends.
+pub(crate) const FORMER_GROUPS_VERSION: u32 = 11;
+
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
 

@@ -11,6 +11,7 @@ const ROW_BYTES: usize = 96;
 /// Approximate sizes of the values of some rows, in bytes.
 const PEERING_BYTES: usize = 768;
 const REMOVAL_BYTES: usize = 512;
+const GROUP_NAME_BYTES: usize = 48;
 /// Approximate sizes of a group of the change feed, and of one of its changes, in bytes.
 const GROUP_BYTES: usize = 768;
 const CHANGE_BYTES: usize = 128;
@@ -34,7 +35,7 @@ impl HistorySize {
 }
 
 /// Returns the size of each kind of history in `store`.
-pub fn history_sizes(store: &Store) -> [HistorySize; 10] {
+pub fn history_sizes(store: &Store) -> [HistorySize; 11] {
     let (replies, reply_bytes) = store.replies.size();
     let groups = store.feed.groups.len();
     let feed_bytes = groups * GROUP_BYTES + store.feed.capacity * CHANGE_BYTES;
@@ -53,6 +54,7 @@ pub fn history_sizes(store: &Store) -> [HistorySize; 10] {
         HistorySize::of_table("reserved_names", &store.reserved_names, 0),
         HistorySize::of_table("deleted_peerings", &store.farewells, PEERING_BYTES),
         HistorySize::of_table("peering_history", &store.peering_history, 0),
+        HistorySize::of_table("former_groups", &store.former_groups, GROUP_NAME_BYTES),
         HistorySize::of_table("removed_hosts", &store.removals, REMOVAL_BYTES),
     ]
 }

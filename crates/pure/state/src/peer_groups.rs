@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use model::{
     ConfigEntry, PeerName, Str,
+    config_entry::Action,
     peering::{PeeringTerms, group_reference, referenced_group},
 };
 
@@ -57,6 +58,20 @@ pub fn is_named(reader: &Reader<'_>, partition: &str, group: &str) -> bool {
             entry.sources.iter().any(|source| source.peer.matches(&name))
         }
         _ => false,
+    })
+}
+
+/// Returns `true` if the group has terms, or an intention that does not simply allow its calls.
+pub fn restricts(reader: &Reader<'_>, partition: &str, group: &str) -> bool {
+    let name = group_reference(group);
+    if own_terms(reader, partition, &name).is_some() {
+        return true;
+    }
+    let entries = reader.range(&reader.store.config, &Key::of(&[partition]));
+    entries.into_iter().any(|(_, entry)| {
+        let ConfigEntry::ServiceIntentions(entry) = &**entry else { return false };
+        let mut sources = entry.sources.iter().filter(|source| source.peer.matches(&name));
+        sources.any(|source| source.action != Some(Action::Allow) || entry.jwt.is_some())
     })
 }
 

@@ -38,6 +38,7 @@ mod join;
 mod kv;
 mod mesh;
 mod multi_catalog;
+mod partition_usage;
 mod peering;
 mod peering_terms;
 mod prepared_query;
@@ -82,6 +83,7 @@ pub use self::{
     kv::*,
     mesh::*,
     multi_catalog::*,
+    partition_usage::*,
     peering::*,
     peering_terms::*,
     prepared_query::*,

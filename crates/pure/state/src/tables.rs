@@ -178,6 +178,11 @@ macro_rules! tables {
             /// The record of changes. Key: (partition, kind). The partition is empty for the
             /// objects of the whole cluster.
             changes: Changes of model::change::ChangeLog,
+            /// The partition of each peering in `peering_history`, unless it is the default one.
+            /// Key: (peering ID).
+            history_partitions: HistoryPartitions of model::Str,
+            /// The group that each peer had when its peering ended. Key: as in `peerings`.
+            former_groups: FormerGroups of model::Str,
         }
     };
 }

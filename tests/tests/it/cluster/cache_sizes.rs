@@ -41,6 +41,7 @@ const CACHES: &[(&str, Option<u64>, Option<u64>)] = &[
     ("departed_members", Some(0), Some(0)),
     ("encodings", Some(2 * ROUNDS + 50), Some(ROUNDS + 50)),
     ("envoy_listeners", Some(0), Some(0)),
+    ("former_groups", Some(0), None),
     ("free_virtual_ips", Some(3 * LIVE + 10), None),
     ("histories", Some(6 * ROUNDS + 50), None),
     ("identities", Some(LIVE + 5), None),

@@ -19,9 +19,12 @@ pub struct GroupStatus {
     pub group: Option<Str>,
     /// The group's terms.
     pub terms: Option<Arc<PeeringTerms>>,
-    /// The group that a terminated peering had.
+    /// The group that the peer had when its peering ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_group: Option<Str>,
+    /// `true` if that group has terms or denials, so that peering again needs `mesh:write`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub former_group_restricts: bool,
     /// `None` for a peer, whose status must not depend on the other members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<Vec<PeerName>>,

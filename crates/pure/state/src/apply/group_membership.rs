@@ -5,6 +5,7 @@ use std::sync::Arc;
 use model::{PeerName, Peering, Str, peering::PeeringTerms};
 
 use super::{
+    former_groups,
     peering_history::{self, Event},
     transaction::Transaction,
 };
@@ -23,6 +24,7 @@ pub(super) fn put(
         return Reply::Bool(false);
     };
     set(tx, &row.peering, group);
+    former_groups::forget(tx, &peering_key(partition, name));
     if let Some(group) = group {
         peering_history::record(tx, &row.peering.id, Event::JoinedGroup(group));
     }
@@ -31,12 +33,24 @@ pub(super) fn put(
 
 /// Adds a peering that was just written to `group`. Without one, it stays in its current group.
 pub(super) fn join(tx: &mut Transaction<'_>, peering: &Peering, group: Option<&Str>) {
+    former_groups::forget(tx, &peering_key(&peering.partition, &peering.name));
     if group.is_some() {
         put(tx, &peering.partition, &peering.name, group);
     }
 }
 
-pub(super) fn set(tx: &mut Transaction<'_>, peering: &Peering, group: Option<&Str>) {
+/// Ends the membership of a peering that is about to be deleted or terminated, and records it.
+pub(super) fn end(tx: &mut Transaction<'_>, peering: &Peering) {
+    let key = peering_key(&peering.partition, &peering.name);
+    // A peering that was terminated before `FORMER_GROUPS_VERSION` has only its history.
+    let group = stored(tx.store, &key).or_else(|| peering_history::final_group(tx.store, peering));
+    set(tx, peering, None);
+    if let Some(group) = group {
+        former_groups::record(tx, key, group);
+    }
+}
+
+fn set(tx: &mut Transaction<'_>, peering: &Peering, group: Option<&Str>) {
     if let Some(left) = write_rows(tx, &peering.partition, &peering.name, group) {
         peering_history::record(tx, &peering.id, Event::LeftGroup(&left));
     }

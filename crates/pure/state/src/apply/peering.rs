@@ -167,6 +167,7 @@ pub(super) fn put_dialer(
 pub fn discard_dialers(store: &mut Store) {
     store.index = store.index.saturating_add(1);
     let history = store.peering_history.clone();
+    let history_partitions = store.history_partitions.clone();
     let tx = &mut Transaction::new(store);
     for row in tx.store.all_peerings().iter().filter(|row| row.is_dialer()) {
         delete(tx, &row.peering.partition, &row.peering.name);
@@ -180,6 +181,7 @@ pub fn discard_dialers(store: &mut Store) {
     }
     // An omission must not be recorded as a deletion.
     tx.store.peering_history = history;
+    tx.store.history_partitions = history_partitions;
 }
 
 pub(super) fn put_route(tx: &mut Transaction<'_>, id: &str, route: Option<&PeerRoute>) -> Reply {
@@ -258,7 +260,7 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
         return Reply::Bool(true);
     }
     peering_tombstones::create(tx, &stored);
-    group_membership::set(tx, &stored.peering, None);
+    group_membership::end(tx, &stored.peering);
     let row = StoredPeering {
         peering: Peering {
             state: PeeringState::Deleting,
@@ -293,7 +295,7 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
         return Reply::Bool(false);
     }
     revoke_stream(tx, id);
-    group_membership::set(tx, &row.peering, None);
+    group_membership::end(tx, &row.peering);
     row.peering.state = PeeringState::Terminated;
     put_peering(tx, row);
     Reply::Bool(true)

@@ -4,15 +4,16 @@
 //! snapshot. Records do not expire, because a backup can be of any age.
 
 use model::{
-    Secret, Str,
+    Peering, Secret, Str,
     acl::fingerprint,
     peering::{PeeringSecrets, group_reference, referenced_group},
+    tenancy::DEFAULT,
 };
 
-use super::transaction::Transaction;
-use crate::{Key, Store, apply_version::PEERING_HISTORY_VERSION};
+use super::{shares, transaction::Transaction};
+use crate::{Key, Store, TableId, apply_version::PEERING_HISTORY_VERSION, table::Table};
 
-/// Maximum number of records. The oldest is evicted first.
+/// Maximum number of records. The oldest of the partition that has the most is evicted first.
 pub(super) const MAX_RECORDS: usize = 10_000;
 
 #[derive(Clone, Copy)]
@@ -50,13 +51,39 @@ pub(super) fn record_at(tx: &mut Transaction<'_>, id: &str, event: Event<'_>, at
         let index = tx.index();
         // No query reads the table, so there is nothing to wake.
         tx.store.peering_history.put(index, event.key(id), at);
+        let row = tx.store.peering_by_id(id).filter(|row| &*row.peering.partition != DEFAULT);
+        if let Some(row) = row.filter(|_| shares::are_enabled(tx.store)) {
+            tx.store.history_partitions.put(index, Key::of(&[id]), row.peering.partition.clone());
+        }
         trim(tx.store);
     }
 }
 
 /// Removes the record of an event that a later decision has reversed.
 pub(super) fn forget(tx: &mut Transaction<'_>, id: &str, event: Event<'_>) {
-    tx.store.peering_history.remove_untracked(&event.key(id));
+    remove(tx.store, &event.key(id));
+}
+
+/// Removes a record, and with a peering's last record its partition.
+fn remove(store: &mut Store, key: &Key) {
+    store.peering_history.remove_untracked(key);
+    let Some(id) = key.head(1).filter(|id| store.history_partitions.get(id).is_some()) else {
+        return;
+    };
+    if store.peering_history.range(&id).next().is_none() {
+        store.history_partitions.remove_untracked(&id);
+    }
+}
+
+/// Returns the partition of a record. It is the default one if the peering has had no event since
+/// `PARTITION_SHARES_VERSION`.
+pub(crate) fn partition_of<'s>(store: &'s Store, record: &Key) -> &'s str {
+    let partitions = &store.history_partitions;
+    // Fast path: build no key if only the default partition has records.
+    if partitions.rows.is_empty() {
+        return DEFAULT;
+    }
+    record.head(1).and_then(|id| partitions.get(&id)).map_or(DEFAULT, |partition| partition)
 }
 
 /// Records the end of the peering's unused token, if it has one.
@@ -71,9 +98,10 @@ pub(crate) fn index_of(store: &Store, id: &str, event: Event<'_>) -> Option<u64>
     store.peering_history.get(&event.key(id)).map(|index| **index)
 }
 
-/// Returns the group that a peering had when it ended.
-pub(crate) fn final_group(store: &Store, id: &str) -> Option<Str> {
-    let ended = index_of(store, id, Event::Deleted)?;
+/// Returns the group that a peering had when it ended, or `None` if it is live.
+pub(crate) fn final_group(store: &Store, peering: &Peering) -> Option<Str> {
+    let id: &str = &peering.id;
+    let ended = index_of(store, id, Event::Deleted).filter(|_| !peering.state.is_live())?;
     let prefix = Key::of(&[id]);
     let mut records = store.peering_history.range(&prefix).filter(|(_, row)| *row.value == ended);
     records.find_map(|(key, _)| referenced_group(key.parts().last()?).map(Str::from))
@@ -85,11 +113,10 @@ fn trim(store: &mut Store) {
     if excess == 0 {
         return;
     }
-    let mut records: Vec<(u64, Key)> =
-        rows.iter().map(|(key, row)| (*row.value, key.clone())).collect();
-    records.select_nth_unstable(excess);
-    for (_, key) in records.iter().take(excess) {
-        store.peering_history.remove_untracked(key);
+    // Before `PARTITION_SHARES_VERSION`, no record has a partition, so the oldest are evicted.
+    let records = rows.iter().map(|(key, row)| (partition_of(store, key), Some(*row.value), key));
+    for key in &shares::select_evicted(records, excess) {
+        remove(store, key);
     }
 }
 
@@ -120,6 +147,13 @@ pub(super) fn keep(tx: &mut Transaction<'_>, running: &Store) {
     let index = tx.index();
     for (key, row) in running.peering_history.rows.iter() {
         tx.store.peering_history.put(index, key.clone(), *row.value);
+    }
+    if !shares::are_enabled(tx.store) {
+        // A server of an earlier release drops this table, and all must agree.
+        tx.store.history_partitions = Table::new(TableId::HistoryPartitions);
+    }
+    for (id, row) in running.history_partitions.rows.iter() {
+        tx.store.history_partitions.put(index, id.clone(), row.value.clone());
     }
     trim(tx.store);
 }

@@ -1,15 +1,17 @@
 //! Writes the terms for peers.
 
-use model::peering::{PeeringTerms, PeriodStatus};
+use model::peering::{PeeringTerms, PeriodStatus, referenced_group};
 
 use super::{
     peering_history::{self, Event},
+    shares,
     transaction::{Transaction, cas_matches},
 };
 use crate::{ApplyError, Key, Reply, Store, keys::peering_key};
 
-/// Maximum number of names with terms. It bounds the table, because terms outlive their peerings.
-const MAX_ROWS: usize = 10_000;
+/// Number of names with terms from which [`check_capacity`] rejects more. It bounds the table,
+/// because terms outlive their peerings.
+pub(super) const MAX_ROWS: usize = 10_000;
 
 pub(super) fn put(
     tx: &mut Transaction<'_>,
@@ -37,10 +39,8 @@ pub(super) fn put(
              terms set -ends"
         )));
     }
-    if stored.is_none() && tx.store.peering_terms.rows.len() >= MAX_ROWS {
-        return Err(ApplyError::PeeringTerms(format!(
-            "{MAX_ROWS} peers have terms, which is the maximum; delete those of former peers"
-        )));
+    if stored.is_none() {
+        check_capacity(tx.store, &key, terms)?;
     }
     // A restore can drop these terms with their partition. The next must not treat them as lifted.
     if let Some(row) = tx.store.peerings.get(&key).cloned() {
@@ -48,6 +48,41 @@ pub(super) fn put(
     }
     tx.put_row(|store| &mut store.peering_terms, key, terms.clone());
     Ok(Reply::Bool(true))
+}
+
+/// Checks that a name without terms may get some. An eviction would grant access, so a full table
+/// instead grows for a partition that is below its equal share, and for a suspension that takes
+/// effect now.
+///
+/// Terms outlive a peering, so suspensions may exceed the limit only by two rows for each live
+/// peering of the partition: its own, and its group's.
+fn check_capacity(store: &Store, key: &Key, terms: &PeeringTerms) -> Result<(), ApplyError> {
+    if store.peering_terms.rows.len() < MAX_ROWS {
+        return Ok(());
+    }
+    if !shares::are_enabled(store) {
+        return Err(ApplyError::PeeringTerms(format!(
+            "{MAX_ROWS} peers have terms, which is the maximum; delete those of former peers"
+        )));
+    }
+    let partition = &terms.partition;
+    let has_peering = match referenced_group(&terms.name) {
+        Some(group) => {
+            store.peer_group_members.range(&Key::of(&[partition, group])).next().is_some()
+        }
+        None => store.peerings.get(key).is_some_and(|row| row.peering.state.is_live()),
+    };
+    let used = store.peering_terms.range(&Key::of(&[partition])).count();
+    let share = shares::equal_share(store, MAX_ROWS);
+    let prefix = Key::of(&[partition]);
+    let live = store.peerings.range(&prefix).filter(|(_, it)| it.value.peering.state.is_live());
+    if used < share || (terms.suspended && has_peering && used < MAX_ROWS + 2 * live.count()) {
+        return Ok(());
+    }
+    Err(ApplyError::PeeringTerms(format!(
+        "{MAX_ROWS} peers have terms, which is the maximum, and the partition {partition:?} has \
+         {used} with a share of {share}; delete those of former peers"
+    )))
 }
 
 /// Carries the terms of `running` over to a restored store, so that an older snapshot does not

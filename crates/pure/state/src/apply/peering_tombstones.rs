@@ -5,13 +5,13 @@ use model::{
     peering::{Peering, PeeringTombstone, StoredPeering},
 };
 
-use super::transaction::Transaction;
+use super::{shares, transaction::Transaction};
 use crate::{Key, Store, apply_version::PEERING_TOMBSTONES_VERSION};
 
 /// Maximum age of a tombstone, in nanoseconds: 30 days.
 const RETENTION_NANOS: i64 = 30 * 24 * 60 * 60 * 1_000_000_000;
-/// Maximum number of tombstones. The oldest is evicted first.
-const MAX_TOMBSTONES: usize = 1_024;
+/// Maximum number of tombstones. The oldest of the partition that has the most is evicted first.
+pub(super) const MAX_TOMBSTONES: usize = 1_024;
 
 /// Records a tombstone for a peering that is about to be removed.
 ///
@@ -67,8 +67,19 @@ pub(super) fn keep(tx: &mut Transaction<'_>, running: &Store) {
     }
 }
 
-/// Removes expired tombstones, then evicts the oldest ones until the table is below its size limit.
+/// Removes expired tombstones, then evicts others until the table is below its size limit.
 fn prune(tx: &mut Transaction<'_>) {
+    if shares::are_enabled(tx.store) {
+        remove_expired(tx);
+        let rows = &tx.store.farewells.rows;
+        let excess = (rows.len() + 1).saturating_sub(MAX_TOMBSTONES);
+        let rows =
+            rows.iter().map(|(id, it)| (&it.value.row.peering.partition, Some(it.index), id));
+        for id in &shares::select_evicted(rows, excess) {
+            tx.remove(|store| &mut store.farewells, id);
+        }
+        return;
+    }
     loop {
         let rows = &tx.store.farewells.rows;
         let Some((id, oldest)) = rows.iter().min_by_key(|(_, row)| row.index) else { return };

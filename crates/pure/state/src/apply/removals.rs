@@ -7,7 +7,10 @@
 //! Both periods must also pass in log time, because a single server has no other clock to check
 //! its own against.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use model::{
     NodeName, NodeService, Scope, Str, Timestamp,
@@ -275,8 +278,20 @@ fn is_expendable(store: &Store, removal: &Removal) -> bool {
 }
 
 fn is_share_full(store: &Store, partition: &str) -> bool {
-    store.removals.rows.len() >= MAX_REMOVALS
-        || all(store).filter(|it| &*it.partition == partition).count() >= MAX_CONFINED_RECORDS
+    let used = all(store).filter(|it| &*it.partition == partition).count();
+    used >= MAX_CONFINED_RECORDS
+        || (store.removals.rows.len() >= MAX_REMOVALS && !has_larger_share(store, used + 1))
+}
+
+/// Returns `true` if a partition with more than `size` records has one that [`trim`] would evict.
+fn has_larger_share(store: &Store, size: usize) -> bool {
+    let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
+    for removal in all(store) {
+        *sizes.entry(&removal.partition).or_default() += 1;
+    }
+    let is_larger = |removal: &Removal| sizes.get(&*removal.partition).is_some_and(|it| *it > size);
+    super::shares::are_enabled(store)
+        && all(store).any(|it| is_larger(it) && is_expendable(store, it))
 }
 
 /// Returns the key of the partition's record that matters least, if any may be evicted.
@@ -307,8 +322,24 @@ fn insert(tx: &mut Transaction<'_>, removal: &Removal) {
 }
 
 /// Evicts the records beyond [`MAX_REMOVALS`]: ended denials first, then voluntary leaves, and
-/// among equals those that end soonest.
+/// among equals those that end soonest. The partition with the most records gives those up first.
 pub(super) fn trim(tx: &mut Transaction<'_>) {
+    let excess = tx.store.removals.rows.len().saturating_sub(MAX_REMOVALS);
+    if excess > 0 && super::shares::are_enabled(tx.store) {
+        let store: &Store = tx.store;
+        let records = store.removals.rows.iter().map(|(key, row)| {
+            let removal = &*row.value;
+            let rank = (removal.is_denied, removal.index == store.index, removal.denied_until);
+            (&removal.partition, is_expendable(store, removal).then_some(rank), key)
+        });
+        for key in &super::shares::select_evicted(records, excess) {
+            tx.remove(|store| &mut store.removals, key);
+        }
+    }
+    trim_across_partitions(tx);
+}
+
+fn trim_across_partitions(tx: &mut Transaction<'_>) {
     let excess = tx.store.removals.rows.len().saturating_sub(MAX_REMOVALS);
     if excess == 0 {
         return;

@@ -3,10 +3,10 @@
 
 use model::{Node, join::JoinedHost};
 
-use super::{agent_ca, hosts, transaction::Transaction};
+use super::{agent_ca, hosts, shares, transaction::Transaction};
 use crate::{Key, Store, apply_version::REMOVALS_VERSION};
 
-/// Maximum number of reserved names.
+/// Maximum number of reserved names. The oldest of the partition that has the most are released.
 pub(super) const MAX_RESERVED_NAMES: usize = 10_000;
 /// Number of names that are released at once, so that not every deregistration sorts the table.
 const RELEASE_BATCH_SIZE: usize = 100;
@@ -38,10 +38,10 @@ pub(super) fn release_oldest(tx: &mut Transaction<'_>) {
     if excess == 0 || tx.store.apply_version < REMOVALS_VERSION {
         return;
     }
+    let is_shared = shares::are_enabled(tx.store);
     let rows = tx.store.reserved_names.rows.iter();
-    let mut names: Vec<(u64, Key)> = rows.map(|(key, row)| (row.index, key.clone())).collect();
-    names.sort();
-    for (_, key) in names.iter().take(excess.max(RELEASE_BATCH_SIZE)) {
+    let names = rows.map(|(key, row)| (key.head(1).filter(|_| is_shared), Some(row.index), key));
+    for key in &shares::select_evicted(names, excess.max(RELEASE_BATCH_SIZE)) {
         tx.remove(|store| &mut store.reserved_names, key);
     }
 }

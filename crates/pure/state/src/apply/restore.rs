@@ -9,9 +9,9 @@ use model::{
 use serde_bytes::ByteBuf;
 
 use super::{
-    agent_ca, autopilot, awaited_nodes, catalog, config_rows, group_membership, import_quota,
-    peering_history, peering_terms, peering_tombstones, restore_removals, restored_delays,
-    transaction::Transaction, virtual_address_sync,
+    agent_ca, autopilot, awaited_nodes, catalog, config_rows, former_groups, group_membership,
+    import_quota, peering_history, peering_terms, peering_tombstones, restore_removals,
+    restored_delays, transaction::Transaction, virtual_address_sync,
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId,
@@ -122,9 +122,11 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     } else {
         // A server of an earlier release drops the archive's records, and all must agree.
         tx.store.peering_history = Table::new(TableId::PeeringHistory);
+        tx.store.history_partitions = Table::new(TableId::HistoryPartitions);
     }
     peering_terms::keep(tx, &running);
     group_membership::keep(tx, &running);
+    former_groups::keep(tx, &running);
     // Keep the running cluster's agent CA, because the agents trust it. The archive may hold a CA
     // that has since been rotated out.
     if let Some(current) = running_ca {

@@ -3,8 +3,8 @@
 use model::{NodeName, PeerName, Scope};
 
 use super::{
-    acl, catalog, config_rows, join, kv, peering, peering_terms, prepared_query, removals,
-    service_exports, session, transaction::Transaction, virtual_address_sync,
+    acl, catalog, config_rows, former_groups, join, kv, peering, peering_terms, prepared_query,
+    removals, service_exports, session, transaction::Transaction, virtual_address_sync,
 };
 use crate::{
     Key, Reply,
@@ -79,6 +79,7 @@ fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
     removals::remove_hosts_of(tx, partition);
     join::remove_partition(tx, partition);
     peering_terms::remove_partition(tx, partition);
+    former_groups::remove_partition(tx, partition);
     tx.remove(|store| &mut store.partitions, &key);
     false
 }

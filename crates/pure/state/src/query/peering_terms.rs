@@ -102,10 +102,10 @@ impl StoreQuery for PeerGroupGet {
             status.unused = !peer_groups::is_named(reader, partition, group);
         } else {
             status.group = peer_groups::group_of(reader, partition, name);
-            let row = reader.get(&reader.store.peerings, &peering_key(partition, name));
-            let ended = row.filter(|row| !row.peering.state.is_live());
-            status.former_group =
-                ended.and_then(|row| peering_history::final_group(reader.store, &row.peering.id));
+            status.former_group = former_group(reader, partition, name);
+            let former = status.former_group.as_deref();
+            status.former_group_restricts =
+                former.is_some_and(|group| peer_groups::restricts(reader, partition, group));
         }
         let reference = status.group.as_deref().map(group_reference);
         status.terms = reference.and_then(|name| own_terms(reader, partition, &name));
@@ -119,6 +119,16 @@ impl StoreQuery for PeerGroupGet {
     fn filter(&self) -> Filter<Self> {
         Filter::none()
     }
+}
+
+fn former_group(reader: &Reader<'_>, partition: &str, peer: &str) -> Option<Str> {
+    let key = peering_key(partition, peer);
+    if let Some(group) = reader.get(&reader.store.former_groups, &key) {
+        return Some(Str::clone(group));
+    }
+    // A peering that was terminated before `FORMER_GROUPS_VERSION` has only its history.
+    let row = reader.get(&reader.store.peerings, &key)?;
+    peering_history::final_group(reader.store, &row.peering)
 }
 
 fn read_permission(partition: &str) -> Required {

@@ -172,9 +172,8 @@ fn churn(store: &mut Store, epoch: u64, rounds: usize, alive: usize) {
 fn row_counts(store: &Store) -> Vec<(TableId, usize)> {
     let counts = STORED_TABLES.iter().copied().zip(store.each_table().map(|it| it.row_count()));
     // These histories must outlast their objects, and are bounded by their size instead.
-    counts
-        .filter(|(table, _)| !matches!(table, TableId::PeeringHistory | TableId::Changes))
-        .collect()
+    let lasting = [TableId::PeeringHistory, TableId::HistoryPartitions, TableId::Changes];
+    counts.filter(|(table, _)| !lasting.contains(table)).collect()
 }
 
 fn history(store: &Store, name: &str) -> crate::HistorySize {
