@@ -59,7 +59,18 @@ pub(super) async fn before_peering(
         }
         return prepare(call, partition, name, group).await;
     }
-    let GroupStatus { group, former_group, .. } = status(call, partition, name).await;
+    let GroupStatus { group, former_group, former_group_restricts, .. } =
+        status(call, partition, name).await;
+    // The leader denies the request itself too, but cannot say why it needs this permission.
+    if let Some(former) = former_group.as_ref().filter(|_| former_group_restricts)
+        && let Err(RpcError::PermissionDenied(denial)) =
+            call.operate(RequirePeerGroups { partition: partition.clone() }).await
+    {
+        return Err(HttpError::from(RpcError::PermissionDenied(format!(
+            "{denial}; {name} was in group:{former}, whose terms or denials restrict it. Use a \
+             token with mesh:write, and pass -group {former} to keep them"
+        ))));
+    }
     let current = group.map(|group| format!("{name} stays in group:{group}"));
     let former = former_group.map(|group| {
         format!(

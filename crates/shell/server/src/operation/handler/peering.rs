@@ -7,7 +7,7 @@ use model::{
         Permission, Required, Resource,
     },
 };
-use state::{Reader, Store, peer_groups::group_of};
+use state::{Store, query::PeerGroupGet};
 
 use super::{Handled, Handler, OperationRouter, Origin};
 use crate::{
@@ -25,8 +25,10 @@ fn peering_permission(access: Access, partition: &Str) -> Required {
 }
 
 fn required_to_peer(store: &Store, partition: &Str, peer: &PeerName, sets_group: bool) -> Required {
-    // A member's new token can put another cluster in its place, and so in its group.
-    if sets_group || group_of(&Reader::new(store), partition, peer).is_some() {
+    let status = store.query(&PeerGroupGet { partition: partition.clone(), name: peer.clone() });
+    // A member's new token can put another cluster in its place, and so in its group. That of a
+    // former member lifts the group's restrictions, like leaving the group.
+    if sets_group || status.is_some_and(|it| it.group.is_some() || it.former_group_restricts) {
         model::peering::required_to_set_group(partition)
     } else {
         peering_permission(Write, partition)
