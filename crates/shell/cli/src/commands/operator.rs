@@ -63,5 +63,7 @@ pub(crate) const USAGE: HelpPage = HelpPage {
     about: &[
         "Show how many nodes, services and service instances are registered in the cluster:",
         "$ consul operator usage instances",
+        "Show the rows and bytes that each partition stores:",
+        "$ consul operator usage instances -by-partition",
     ],
 };

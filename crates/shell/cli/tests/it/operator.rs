@@ -155,6 +155,9 @@ fn usage_prints_three_tables() {
     assert_eq!(run.consul(&[&line[..], &["-connect"]].concat()), success(mesh));
     let both = run.consul(&[&line[..], &["-connect", "-billable"]].concat());
     assert_eq!(both, failure(1, "Cannot specify both -billable and -connect flags\n"));
+    let ignored =
+        "The agent does not report usage by partition; upgrade it to Proconsul 0.7.0 or later\n";
+    assert_eq!(run.consul(&[&line[..], &["-by-partition"]].concat()), failure(1, ignored));
 }
 
 #[test]

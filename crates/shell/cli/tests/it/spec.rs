@@ -193,7 +193,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("operator raft recover", "", "data-dir keep skip-entry yes"),
     ("operator raft remove-peer", "CS", "address id"),
     ("operator raft transfer-leader", "CS", "id"),
-    ("operator usage instances", "CS", "billable connect all-datacenters"),
+    ("operator usage instances", "CS", "billable connect all-datacenters by-partition"),
     ("partition bootstrap", "CS", "format"),
     ("partition create", "CS", "name description format show-meta"),
     ("partition delete", "CS", ""),

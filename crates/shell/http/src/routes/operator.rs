@@ -6,12 +6,12 @@ use model::{
     Caller, Tenancy,
     acl::{Access, Permission, Resource},
     error_phrase::UNDECODABLE_REQUEST,
-    tenancy::ALL_NAMESPACES,
+    tenancy::{ALL_NAMESPACES, default_name},
 };
 use server::{
     ApproveServer, ClusterClient, CompareState, RemoveServer, RpcError, TransferLeadership,
 };
-use state::query::{CatalogOverview, CatalogRows};
+use state::query::{CatalogOverview, CatalogRows, PartitionUsageList};
 
 use crate::{
     call::{Call, read::with_effective_consistency},
@@ -73,15 +73,25 @@ pub(super) async fn doctor(call: Call) -> Result<Reply, HttpError> {
 }
 
 /// `GET /v1/operator/usage`: returns node and service counts. Imported nodes and services are
-/// counted only with `?peer=`.
+/// counted only with `?peer=`. `?by-partition` adds the rows and bytes of each partition.
 pub(super) async fn usage(call: Call) -> Result<Reply, HttpError> {
     let scope = call.scope().catalog_scope()?;
+    let is_by_partition = call.flag_param("by-partition")?;
     let query = CatalogOverview { scope, namespace: ALL_NAMESPACES.into() };
     let request = call.read_options()?;
     let (CatalogRows { nodes, instances, .. }, meta) =
         call.query(&query, request).await?.into_parts();
-    let meta = with_effective_consistency(meta, request);
-    let usage = Usage::new(call.datacenter(), nodes.len(), &instances, &meta);
+    let mut meta = with_effective_consistency(meta, request);
+    let mut usage = Usage::new(call.datacenter(), nodes.len(), &instances, &meta);
+    if is_by_partition {
+        let of_cluster = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+        meta.filtered_by_acls = call.cluster().require(&call.caller, &of_cluster).is_err();
+        let partition = if meta.filtered_by_acls { query.scope.partition } else { default_name() };
+        let query = PartitionUsageList { partition };
+        // Never block on this query, because every write would repeat its scan of the store.
+        let (rows, _) = Box::pin(call.read_non_blocking(&query)).await?.into_parts();
+        usage.set_partitions(rows, meta.filtered_by_acls);
+    }
     Ok(call.json(&usage)?.with_meta(&meta))
 }
 

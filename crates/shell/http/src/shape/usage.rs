@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{CheckServiceNode, Str, catalog::CONSUL_SERVICE_NAME};
 use serde::Serialize;
+use state::query::PartitionUsage;
 
 use super::query_meta::QueryMeta;
 use crate::response::meta::Meta;
@@ -18,6 +19,9 @@ const CONNECT_NATIVE: &str = "connect-native";
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Usage {
     usage: BTreeMap<Str, Counts>,
+    /// Present only on request, so that a client can tell that an older agent has ignored it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitions: Option<Vec<PartitionUsage>>,
     #[serde(flatten)]
     meta: QueryMeta,
 }
@@ -43,7 +47,12 @@ impl Usage {
         let counts = Counts::new(nodes, instances);
         let mut meta = QueryMeta::from(meta);
         meta.filtered_by_acls = false;
-        Self { usage: BTreeMap::from([(datacenter.clone(), counts)]), meta }
+        Self { usage: BTreeMap::from([(datacenter.clone(), counts)]), partitions: None, meta }
+    }
+
+    pub(crate) fn set_partitions(&mut self, partitions: Vec<PartitionUsage>, is_filtered: bool) {
+        self.partitions = Some(partitions);
+        self.meta.filtered_by_acls = is_filtered;
     }
 }
 

@@ -226,6 +226,7 @@ rpc_queries! {
     NodeSessions since 3: query::NodeSessions,
     PartitionGet since 3: query::PartitionGet,
     PartitionList since 3: query::PartitionList,
+    PartitionUsageList since 7 else "does not report usage by partition": query::PartitionUsageList,
     NamespaceGet since 3: query::NamespaceGet,
     NamespaceList since 3: query::NamespaceList,
     PreparedQueryExecute since 3: state::ExecuteRequest,

@@ -1,8 +1,10 @@
 //! `consul operator usage instances`.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
+use model::byte_size::ByteSize;
 use serde::Deserialize;
+use state::query::{PartitionUsage, StoredSize};
 
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -17,12 +19,17 @@ pub(crate) struct UsageInstances {
     billable: bool,
     connect: bool,
     all_datacenters: bool,
+    by_partition: bool,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct UsageResponse {
     usage: BTreeMap<String, Usage>,
+    /// `None` unless requested, and from an agent before 0.7.0.
+    partitions: Option<Vec<PartitionUsage>>,
+    #[serde(default, rename = "ResultsFilteredByACLs")]
+    is_filtered: bool,
 }
 
 /// Usage counts of one datacenter.
@@ -55,17 +62,29 @@ impl Subcommand for UsageInstances {
         set.switch(&mut self.connect, "connect", "Show only service mesh instances.");
         let all = "Show usage for all datacenters instead of only the agent's datacenter.";
         set.switch(&mut self.all_datacenters, "all-datacenters", all);
+        let by_partition = "Show the rows and bytes that each partition stores instead, largest \
+            first. With operator:read in the default partition, all partitions are listed.";
+        set.switch(&mut self.by_partition, "by-partition", by_partition);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if self.billable && self.connect {
             return Err(Failure::new("Cannot specify both -billable and -connect flags"));
         }
+        if self.by_partition && (self.billable || self.connect || self.all_datacenters) {
+            return Err(Failure::new(
+                "Cannot combine -by-partition with -billable, -connect or -all-datacenters",
+            ));
+        }
         let client = call.client(&self.http)?;
         let request = client.get("/v1/operator/usage");
         let request = if self.all_datacenters { request.query("global", "") } else { request };
-        let UsageResponse { usage } =
+        let request = if self.by_partition { request.query("by-partition", "") } else { request };
+        let UsageResponse { usage, partitions, is_filtered } =
             request.fetch().await.context("Error fetching usage information")?;
+        if self.by_partition {
+            return partition_report(partitions, is_filtered);
+        }
         let mut parts = Vec::new();
         if !self.connect {
             let total: u64 = usage.values().map(|counts| counts.billable_service_instances).sum();
@@ -85,6 +104,29 @@ impl Subcommand for UsageInstances {
         }
         Ok(Report::blocks(parts))
     }
+}
+
+fn partition_report(
+    partitions: Option<Vec<PartitionUsage>>,
+    is_filtered: bool,
+) -> Result<Report, Failure> {
+    let partitions = partitions.ok_or_else(|| {
+        Failure::new(
+            "The agent does not report usage by partition; upgrade it to Proconsul 0.7.0 or later",
+        )
+    })?;
+    let mut rows = vec![row([&"Partition", &"Kind", &"Rows", &"Size"])];
+    for PartitionUsage { partition, total, kinds } in &partitions {
+        let mut sizes: Vec<(&str, &StoredSize)> =
+            kinds.iter().map(|(kind, size)| (&**kind, size)).collect();
+        sizes.sort_by_key(|(_, size)| Reverse(size.bytes));
+        for (kind, size) in [("total", total)].into_iter().chain(sizes) {
+            rows.push(row([partition, &kind, &size.rows, &ByteSize(size.bytes)]));
+        }
+    }
+    let report = Report::text(format_table(rows));
+    let omitted = "Other partitions are omitted; they need operator:read in the default partition";
+    Ok(if is_filtered { report.notice(omitted) } else { report })
 }
 
 /// Formats a table, trimming trailing whitespace.

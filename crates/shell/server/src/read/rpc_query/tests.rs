@@ -258,6 +258,7 @@ fn check_remaining_queries(checker: &mut RoundTripChecker) {
     checker.check(NodeSessions { tenancy: tenancy(), node: "node-1".into() });
     checker.check(PartitionGet { name: default_name() });
     checker.check(PartitionList);
+    checker.check(PartitionUsageList { partition: default_name() });
     checker.check(NamespaceGet { tenancy: tenancy() });
     checker.check(NamespaceList { partition: default_name() });
     checker.check(AutopilotGet);
