@@ -34,6 +34,9 @@ pub const RUNNING_TIME_VERSION: u32 = 10;
 /// First version in which a removal by a partition's administrator is confined to that partition.
 pub(crate) const CONFINED_REMOVALS_VERSION: u32 = 10;
 
+/// First version in which a join or a removal drops a node that `cluster init -restore` has kept.
+pub(crate) const UNVERIFIED_HOSTS_VERSION: u32 = 11;
+
 /// First version in which a host takes one use of a join token for all of the token's services.
 pub(crate) const JOIN_USE_PER_HOST_VERSION: u32 = 10;
 

@@ -1,16 +1,22 @@
 //! Tracks awaited nodes: nodes whose agents have not joined this cluster since a snapshot was
 //! restored or the whole cluster restarted. An awaited node is kept for a grace period, together
 //! with its services, checks, sessions and locks.
+//!
+//! An awaited node is *unverified* if `cluster init -restore` kept it for a host of the lost
+//! cluster. That host has no credentials here, so its node only keeps its instances reachable, and
+//! gives way to a join or a removal.
 
 use model::{
-    NodeName, Scope, Str,
+    Node, NodeName, Scope, Str,
     catalog::{CONSUL_SERVICE_NAME, SERF_HEALTH},
+    join::{Removal, RemovalKind},
     tenancy::DEFAULT,
 };
 
 use super::{catalog, transaction::Transaction};
 use crate::{
     Key, Reply, Store, TableId,
+    apply_version::UNVERIFIED_HOSTS_VERSION,
     keys::{check_key, name_prefix, node_key},
     table::Table,
 };
@@ -72,6 +78,32 @@ pub(super) fn force_leave(tx: &mut Transaction<'_>, partition: &str, node: &str)
         catalog::remove_node(tx, &scope, node);
     }
     Reply::Bool(is_awaited)
+}
+
+/// Returns the record of the omitted host for which an unverified node is kept.
+pub(super) fn unverified<'s>(store: &'s Store, partition: &str, node: &str) -> Option<&'s Removal> {
+    let key = node_key(&Scope::local(partition), node);
+    // The restore clears the node's ID, so a node that has one belongs to a later agent.
+    let is_kept = store.apply_version >= UNVERIFIED_HOSTS_VERSION
+        && store.awaited_nodes.get(&key).is_some()
+        && store.nodes.get(&key).is_some_and(|row| row.id.is_empty());
+    let records = store.removals.range(&key).map(|(_, row)| &*row.value);
+    records.filter(|_| is_kept).find(|record| record.kind == RemovalKind::Omitted)
+}
+
+/// Removes a node with its instances if it is unverified.
+pub(super) fn drop_unverified(tx: &mut Transaction<'_>, partition: &str, node: &str) {
+    if unverified(tx.store, partition, node).is_some() {
+        catalog::remove_node(tx, &Scope::local(partition), node);
+    }
+}
+
+/// Returns the unverified nodes of all partitions.
+pub fn unverified_nodes(store: &Store) -> impl Iterator<Item = &Node> {
+    let nodes = store.awaited_nodes.rows.keys().filter_map(|key| store.nodes.get(key));
+    nodes
+        .map(|node| &**node)
+        .filter(|node| unverified(store, &node.partition, &node.node).is_some())
 }
 
 /// Returns the earliest deadline of an awaited node, in milliseconds on the leader's clock.

@@ -15,7 +15,7 @@ use model::{
     tenancy::DEFAULT,
 };
 
-use super::{acl, agent_ca, catalog, hosts, tenancy, transaction::Transaction};
+use super::{acl, agent_ca, awaited_nodes, catalog, hosts, tenancy, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
     keys::{acl_key, acl_prefix, node_key},
@@ -145,13 +145,19 @@ pub(super) fn stored<'s>(
 fn name_owner(store: &Store, partition: &Str, node: &NodeName) -> Option<NameOwner> {
     if host(store, partition, node).is_some() {
         Some(NameOwner::JoinedHost)
-    } else if store.nodes.get(&host_key(partition, node)).is_some() {
+    } else if has_node(store, partition, node) {
         Some(NameOwner::Catalog)
     } else if is_reserved(store, partition, node) {
         Some(NameOwner::FormerNode)
     } else {
         remaining_owner(store, partition, node, &[])
     }
+}
+
+/// Returns `true` if the catalog has a node that holds the name, which an unverified one does not.
+fn has_node(store: &Store, partition: &str, node: &str) -> bool {
+    store.nodes.get(&host_key(partition, node)).is_some()
+        && awaited_nodes::unverified(store, partition, node).is_none()
 }
 
 fn is_reserved(store: &Store, partition: &str, node: &str) -> bool {
@@ -323,6 +329,7 @@ pub(super) fn add_host(
              `consul acl token create`"
         )));
     }
+    awaited_nodes::drop_unverified(tx, partition, node);
     hosts::put(tx, host_key(partition, node), row);
     Ok(Reply::Done)
 }
@@ -364,10 +371,9 @@ pub fn removed_tokens<'s>(store: &'s Store, partition: &str, node: &NodeName) ->
 pub fn plan_removal(store: &Store, partition: &Str, node: &NodeName) -> HostRemoval {
     let tokens = removed_tokens(store, partition, node);
     let deleted_tokens: Vec<Str> = tokens.iter().map(|it| it.accessor_id.clone()).collect();
-    let has_node = store.nodes.get(&host_key(partition, node)).is_some()
-        || is_reserved(store, partition, node);
+    let is_listed = has_node(store, partition, node) || is_reserved(store, partition, node);
     HostRemoval {
-        found: has_node || !tokens.is_empty() || host(store, partition, node).is_some(),
+        found: is_listed || !tokens.is_empty() || host(store, partition, node).is_some(),
         name_held_by: remaining_owner(store, partition, node, &deleted_tokens),
         deleted_tokens,
         has_ca_key: &**partition == DEFAULT && is_server(store, node),

@@ -218,6 +218,10 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
 
 fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
     let RemovalOrder { partition, node, .. } = order;
+    if super::awaited_nodes::unverified(tx.store, partition, node).is_some_and(|it| may_repeat(order, it))
+    {
+        super::awaited_nodes::drop_unverified(tx, partition, node);
+    }
     raise_kind(tx, order);
     let planned = plan(tx.store, order, tx.now());
     if let Some(removal) = &planned {

@@ -6,19 +6,21 @@
 //! the restore stays atomic.
 
 use model::{
-    Scope, Secret, Str, Tenancy, Timestamp,
+    Node, Scope, Secret, Str, Tenancy, Timestamp,
     acl::{Grants, Policy, Role, Token},
+    catalog::SERF_HEALTH,
     join::{JoinTokenStatus, JoinedHost, Removal, RemovalKind, RemovedServer},
+    tenancy::DEFAULT,
 };
 
 use super::{
-    acl, awaited_nodes, catalog, hosts, join, leaf_horizon, reserved_names,
+    acl, awaited_nodes, catalog, hosts, join, leaf_horizon, reserved_names, session,
     transaction::Transaction,
 };
 use crate::{
     ApplyError, Key, Store,
-    apply_version::REMOVALS_VERSION,
-    keys::{acl_key, removal_key},
+    apply_version::{REMOVALS_VERSION, UNVERIFIED_HOSTS_VERSION},
+    keys::{acl_key, check_key, removal_key},
 };
 
 const MAX_LISTED_HOSTS: usize = 20;
@@ -33,14 +35,44 @@ pub fn keep(
     caller: Option<&Secret<String>>,
     now: Timestamp,
 ) -> Vec<String> {
+    merge(archive, running, caller, now, false)
+}
+
+/// Like [`keep`], for the first restore of a cluster. If that is the one of `cluster init -restore`,
+/// the archive's client hosts keep their instances on [unverified nodes](awaited_nodes).
+pub fn keep_at_first_restore(
+    archive: &mut Store,
+    running: &Store,
+    caller: Option<&Secret<String>>,
+    now: Timestamp,
+) -> Vec<String> {
+    // `init` restores before it records its own host.
+    let is_init = !hosts::has_joined_hosts(running);
+    merge(
+        archive,
+        running,
+        caller,
+        now,
+        is_init && running.apply_version >= UNVERIFIED_HOSTS_VERSION,
+    )
+}
+
+fn merge(
+    archive: &mut Store,
+    running: &Store,
+    caller: Option<&Secret<String>>,
+    now: Timestamp,
+    keeps_instances: bool,
+) -> Vec<String> {
     super::peer_removals::keep(&mut Transaction::new(archive), running);
     if running.agent_ca.rows.is_empty() {
         return Vec::new();
     }
     let tx = &mut Transaction::new(archive);
     let certificates = record_other_hosts(tx, running, now);
-    let mut warnings = Vec::from_iter(remove_other_hosts(tx, running));
+    let mut warnings = remove_other_hosts(tx, running, keeps_instances);
     warnings.extend(certificates);
+    drop_settled_nodes(tx, running);
     for (key, row) in running.joined_hosts.rows.iter() {
         if let Err(error) = keep_host(tx, running, key, &row.value) {
             let JoinedHost { node, partition, .. } = &*row.value;
@@ -133,32 +165,104 @@ fn has_joined(host: &JoinedHost, servers: &[String]) -> bool {
     host.claim.is_some() || servers.iter().any(|server| host.node.matches(server))
 }
 
-/// Removes the archive's joined hosts that `running` lacks, and returns a warning that names them.
+/// Removes the archive's joined hosts that `running` lacks, and returns warnings that name them.
 ///
 /// Such a host was removed since the snapshot, or belongs to a lost cluster. It can return only
 /// through a new join, which needs its name to be free.
-fn remove_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<String> {
+fn remove_other_hosts(
+    tx: &mut Transaction<'_>,
+    running: &Store,
+    keeps_instances: bool,
+) -> Vec<String> {
     let servers = awaited_nodes::server_node_names(tx.store);
     let hosts = tx.store.joined_hosts.clone();
-    let mut names = Vec::new();
+    let mut omitted = Vec::new();
+    let mut unverified = Vec::new();
     for (key, row) in hosts.rows.iter() {
         let host = &row.value;
-        if has_joined(host, &servers) && running.joined_hosts.get(key).is_none() {
+        if !has_joined(host, &servers) || running.joined_hosts.get(key).is_some() {
+            continue;
+        }
+        let name = host.node.as_str().escape_default().to_string();
+        if keeps_instances && may_stay_unverified(tx.store, running, host, &servers) {
+            keep_only_instances(tx, key, host);
+            unverified.push(name);
+        } else {
             join::remove_host(tx, &host.partition, &host.node, false);
-            names.push(host.node.as_str().escape_default().to_string());
+            omitted.push(name);
         }
     }
+    let omitted = list_hosts(omitted).map(|names| {
+        format!(
+            "these hosts of the snapshot are not in this cluster, so their nodes and ACL tokens \
+             are omitted and their names are free to join: {names}"
+        )
+    });
+    let unverified = list_hosts(unverified).map(|names| {
+        format!(
+            "these client hosts of the snapshot are unverified: {names}; their ACL tokens are \
+             omitted, and their instances keep the snapshot's health for the grace period; join \
+             each again, or run consul cluster remove for one that is gone"
+        )
+    });
+    omitted.into_iter().chain(unverified).collect()
+}
+
+/// Removes the unverified nodes of an archive from their grace period, if `running` has since seen
+/// their hosts join or be removed.
+fn drop_settled_nodes(tx: &mut Transaction<'_>, running: &Store) {
+    let archive = tx.store.clone();
+    for node in awaited_nodes::unverified_nodes(&archive) {
+        let key = join::host_key(&node.partition, &node.node);
+        let record = awaited_nodes::unverified(&archive, &node.partition, &node.node);
+        let record = record.and_then(|it| running.removals.get(&removal_key(it)));
+        if running.joined_hosts.get(&key).is_some()
+            || running.nodes.get(&key).is_some_and(|it| !it.id.is_empty())
+            || record.is_some_and(|it| it.kind != RemovalKind::Omitted)
+        {
+            catalog::remove_node(tx, &Scope::local(&node.partition), &node.node);
+        }
+    }
+}
+
+fn list_hosts(mut names: Vec<String>) -> Option<String> {
     if names.len() > MAX_LISTED_HOSTS {
         let more = names.split_off(MAX_LISTED_HOSTS).len();
         names.push(format!("and {more} more"));
     }
-    (!names.is_empty()).then(|| {
-        format!(
-            "these hosts of the snapshot are not in this cluster, so their nodes and ACL tokens \
-             are omitted and their names are free to join: {}",
-            names.join(", ")
-        )
-    })
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// Returns `true` for a client host whose node the restore would await, and which has the record
+/// that a removal needs. A new server may have taken the name of such a host.
+fn may_stay_unverified(
+    archive: &Store,
+    running: &Store,
+    host: &JoinedHost,
+    servers: &[String],
+) -> bool {
+    let JoinedHost { node, partition, .. } = host;
+    let health = check_key(&Scope::local(partition), node, DEFAULT, SERF_HEALTH);
+    let new_servers = awaited_nodes::server_node_names(running);
+    let key = join::host_key(partition, node);
+    let mut records = archive.removals.range(&key);
+    archive.checks.get(&health).is_some()
+        && records.any(|(_, row)| row.value.kind == RemovalKind::Omitted)
+        && !join::is_server(archive, node)
+        && !servers.iter().chain(&new_servers).any(|server| node.matches(server))
+}
+
+/// Removes a host's row, ACL tokens and sessions, and leaves its node.
+fn keep_only_instances(tx: &mut Transaction<'_>, key: &Key, host: &JoinedHost) {
+    let scope = Scope::local(&host.partition);
+    join::remove_host(tx, &host.partition, &host.node, true);
+    session::invalidate_node_sessions(tx, &scope, &host.node);
+    tx.remove(|store| &mut store.reserved_names, key);
+    // Without an ID, no gossip member can claim the node, and its removal reserves no name.
+    if let Some(node) = tx.store.nodes.get(key) {
+        let node = Node { id: Str::default(), ..Node::clone(node) };
+        catalog::put_node(tx, &scope, node);
+    }
 }
 
 fn keep_host(

@@ -1,5 +1,7 @@
 //! Tests of host IDs, and of the records of removed hosts and former peers.
 
+mod unverified;
+
 use model::{
     Timestamp,
     acl::NodeIdentity,
