@@ -129,7 +129,7 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     findings.extend(clock::findings(facts, leader.as_deref()));
     let clients = facts.clients.probes.iter().filter(|probe| probe.name != facts.agent);
     let agents: Vec<Probe> = facts.probes.iter().chain(clients).cloned().collect();
-    findings.extend(versions::finding(&agents));
+    findings.extend(versions::findings(&agents));
     findings.extend(versions::acl_finding(&agents));
     let udp_blocked = network::udp_blocked(&agents);
     findings.extend(network::udp_finding(&udp_blocked));

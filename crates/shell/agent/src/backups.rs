@@ -11,6 +11,7 @@
 mod copy;
 mod integrity;
 mod series;
+pub(crate) mod upgrade;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -312,20 +313,6 @@ async fn run_blocking<T: Send + 'static>(
 ) -> Result<T, BackupError> {
     let owned = series.clone();
     let result = tokio::task::spawn_blocking(move || work(&owned)).await;
-    result.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
-        let remedy = match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free disk space",
-            io::ErrorKind::ReadOnlyFilesystem => {
-                "mount it writable, and under systemd list it in ReadWritePaths"
-            }
-            io::ErrorKind::PermissionDenied
-            | io::ErrorKind::NotADirectory
-            | io::ErrorKind::AlreadyExists => {
-                "make it a directory in which the agent's user can write"
-            }
-            _ => "check the disk and the agent's limits",
-        };
-        let directory = series.directory.display();
-        BackupError::Storage(format!("{directory}: {error}; {remedy}, or change backup.directory"))
-    })
+    let result = result.unwrap_or_else(|error| Err(error.into()));
+    result.map_err(|error| BackupError::Storage(series.explain(&error)))
 }

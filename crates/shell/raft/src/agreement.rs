@@ -3,10 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use state::Command;
+use state::{Command, Store};
 
 use crate::{
-    failure::HealthTracker, leadership::ClusterView, propose::Proposer, rt,
+    failure::HealthTracker, leadership::ClusterView, options::UpgradeHook, propose::Proposer, rt,
     timers::HEARTBEAT_INTERVAL,
 };
 
@@ -18,17 +18,32 @@ pub(crate) async fn raise_apply_version(
     proposer: Proposer,
     view: Arc<ClusterView>,
     health: HealthTracker,
+    hook: Option<Arc<dyn UpgradeHook>>,
 ) {
+    // A new cluster has no earlier release to return to.
+    let initial_version = Store::default().apply_version();
     let mut leadership = view.leadership.clone();
-    while leadership.wait_for(|now| now.is_leader).await.is_ok() {
+    // The term and the version for which the hook has run, so that a retry does not repeat it.
+    let mut prepared = None;
+    while let Ok(term) = leadership.wait_for(|now| now.is_leader).await.map(|now| now.term) {
         let current = view.publisher.version().store.apply_version();
         if current >= view.max_apply_version {
             return;
         }
         let Some(version) = common_version(&view).filter(|version| *version > current) else {
+            prepared = None;
             rt::sleep(HEARTBEAT_INTERVAL).await;
             continue;
         };
+        if let Some(hook) = &hook
+            && current > initial_version
+            && prepared.replace((term, current)) != Some((term, current))
+        {
+            let store = view.publisher.version().store.clone();
+            hook.before_raise(store, term).await;
+            // The leadership or a server's release may have changed meanwhile.
+            continue;
+        }
         match proposer
             .propose(rt::request_id(), &Command::RaiseApplyVersion { version }, None, None)
             .await

@@ -89,7 +89,7 @@ pub enum ProposeError {
     },
     /// Not all servers support this command yet. Nothing was written.
     #[error(
-        "{command} requires command version {required}, but the cluster is at version {current}; upgrade all servers"
+        "{command} requires command version {required}, but the cluster is at version {current}; {remedy}"
     )]
     TooNew {
         command: &'static str,
@@ -97,6 +97,7 @@ pub enum ProposeError {
         required: u32,
         /// The cluster's current apply version.
         current: u32,
+        remedy: String,
     },
     /// A retry was not applied, because an earlier attempt may have been applied and its reply
     /// evicted. Retrying again cannot help.

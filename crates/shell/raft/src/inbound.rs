@@ -27,6 +27,7 @@ use crate::{
     snapshot::{SnapshotData, transfer::SnapshotReceiver},
     stored,
     types::{TypeConfig, Vote},
+    version_limit,
 };
 
 /// Time for which the response to a heartbeat waits for the disk.
@@ -78,6 +79,7 @@ impl Inbound {
         let report = Report {
             lease: self.view.timers.lease(),
             max_version: self.view.max_apply_version,
+            is_version_held: version_limit::is_held(&self.view),
             age: self.view.applied_age(),
             is_stalled: self.log.stall().is_some(),
             is_quarantined: self.view.is_quarantined(),
@@ -190,8 +192,13 @@ impl Inbound {
             return Err(MALFORMED.into());
         }
         if request.version > *max_apply_version {
+            let remedy = if request.version > state::APPLY_VERSION {
+                "upgrade that server"
+            } else {
+                "remove its raft_max_apply_version"
+            };
             return Err(format!(
-                "the cluster is at command version {}, but {local} supports up to {max_apply_version}; upgrade that server",
+                "the cluster is at command version {}, but {local} supports up to {max_apply_version}; {remedy}",
                 request.version
             ));
         }

@@ -76,6 +76,7 @@ mod scrub;
 mod sole_voter;
 mod start;
 mod supervisor;
+mod version_limit;
 
 mod error;
 mod failure;
@@ -98,7 +99,7 @@ pub use leadership::Leadership;
 pub use log::simulated_disk::SimulatedDisk;
 pub use membership::ReplicationStatus;
 pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES, STANDBY_DIRECTORY};
-pub use options::{Options, SnapshotSchedule, Storage};
+pub use options::{Options, SnapshotSchedule, Storage, UpgradeHook};
 pub use published::{Change, CommittedBatch, Subscription, TableWatch};
 pub use snapshot_file::read_snapshot_file;
 pub use transport::{Channel, Transport, TransportError};

@@ -241,6 +241,9 @@ pub(crate) struct Report {
     /// the leader's own lease while `raft_multiplier` is being changed.
     pub(crate) lease: Duration,
     pub(crate) max_version: u32,
+    /// Set if `raft_max_apply_version` has lowered `max_version`. Release 0.6.0 omits it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_version_held: bool,
     /// Age of the responder's applied state.
     pub(crate) age: Duration,
     /// Set while the responder's disk is stalled, which does not keep it from accepting heartbeats.

@@ -1,9 +1,11 @@
 //! Options for opening the Raft log.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use metrics::Metrics;
 use model::Str;
+use state::Store;
 
 use crate::rt::channel::watch;
 use crate::transport::{Disconnected, Transport};
@@ -39,6 +41,13 @@ pub struct SnapshotSchedule {
     pub trailing_entries: u64,
 }
 
+/// Work that the leader does before it raises the apply version of an existing cluster.
+pub trait UpgradeHook: fmt::Debug + Send + Sync + 'static {
+    /// Receives a store with every acknowledged write, and the Raft term. The version rises when
+    /// the future resolves, which it must do in bounded time.
+    fn before_raise(&self, store: Arc<Store>, term: u64) -> BoxFuture<'_, ()>;
+}
+
 /// Storage, bootstrap and limit settings for Raft.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -69,6 +78,7 @@ pub struct Options {
     pub max_queued_bytes: u32,
     /// Highest apply version that this server supports ([`state::Command::since`]).
     pub apply_version: u32,
+    pub upgrade_hook: Option<Arc<dyn UpgradeHook>>,
     /// Registry for log write and apply latencies.
     pub metrics: Arc<Metrics>,
 }
@@ -93,6 +103,7 @@ impl Options {
             max_in_flight_bytes: 64 << 20,
             max_queued_bytes: 64 << 20,
             apply_version: state::APPLY_VERSION,
+            upgrade_hook: None,
             metrics: Arc::default(),
         }
     }

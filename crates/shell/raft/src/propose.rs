@@ -26,6 +26,7 @@ use crate::{
         channel::{OwnedSemaphorePermit, Semaphore},
     },
     types::{DecodedCommand, EncodedCommand, Outcome, TypeConfig},
+    version_limit,
 };
 
 /// Minimum size charged for a queued proposal, in bytes, to account for the memory of its task and
@@ -96,7 +97,15 @@ impl Proposer {
             Command::RaiseApplyVersion { version } => (version, self.apply_version),
             _ => (command.since(), current),
         };
-        check_version(required, command.name(), current)?;
+        if required > current {
+            let remedy = version_limit::remedy(&self.view, required);
+            return Err(ProposeError::TooNew {
+                command: command.name(),
+                required,
+                current,
+                remedy,
+            });
+        }
         let (now, wall_clock) = self.time_of(command);
         let annotations = Annotations { wall_clock, first_attempt_index, accessor };
         let bytes = command.encode_entry(FORMAT, now, request_id, annotations.clone())?;
@@ -322,18 +331,6 @@ fn into_unconfirmed(error: ProposeError) -> ProposeError {
     }
 }
 
-/// Rejects a command that not all servers support yet.
-const fn check_version(
-    required: u32,
-    command: &'static str,
-    current: u32,
-) -> Result<(), ProposeError> {
-    if required > current {
-        return Err(ProposeError::TooNew { command, required, current });
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -343,15 +340,5 @@ mod tests {
         let error = into_unconfirmed(ProposeError::NotLeader { leader: "10.0.0.1:8300".into() });
         let ProposeError::Unconfirmed { reason } = error else { panic!("{error:?}") };
         assert!(reason.contains("10.0.0.1:8300"), "{reason}");
-    }
-
-    #[test]
-    fn rejects_command_newer_than_apply_version() {
-        assert!(check_version(2, "KvPut", 2).is_ok());
-        let error = check_version(3, "KvPut", 2).unwrap_err().to_string();
-        assert_eq!(
-            error,
-            "KvPut requires command version 3, but the cluster is at version 2; upgrade all servers"
-        );
     }
 }

@@ -204,8 +204,9 @@ fn spawn_tasks(node: &RaftNode, forks: Arc<ForkGuard>, options: &Options) -> Vec
         options.snapshot_schedule.clone(),
         options.snapshot_retry_after,
     );
+    let hook = options.upgrade_hook.clone();
     let version_task =
-        agreement::raise_apply_version(proposer.clone(), view.clone(), health.clone());
+        agreement::raise_apply_version(proposer.clone(), view.clone(), health.clone(), hook);
     let scrubber = Scrubber {
         raft: raft.clone(),
         log: log.clone(),

@@ -221,7 +221,10 @@ mod tests {
             (ProposeError::NotLeader { leader: "10.0.0.1:8300".into() }, true),
             (ProposeError::Busy { limit: 1 }, true),
             (ProposeError::Failed { reason: reason() }, true),
-            (ProposeError::TooNew { command: "Txn", required: 2, current: 1 }, true),
+            (
+                ProposeError::TooNew { command: "Txn", required: 2, current: 1, remedy: "".into() },
+                true,
+            ),
             (ProposeError::TooLarge { size: 2, limit: 1 }, false),
             (ProposeError::NoLeader, false),
             (ProposeError::Unconfirmed { reason: reason() }, false),

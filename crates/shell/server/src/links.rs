@@ -124,6 +124,8 @@ pub struct ClusterLinks {
     pub admits_any_server: bool,
     /// Set on a server with `agent_ca.enabled`.
     pub agent_ca: Option<Arc<AgentCaLink>>,
+    /// Saves a backup before this server, as the leader, raises the apply version.
+    pub upgrade_hook: Option<Arc<dyn raft::UpgradeHook>>,
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
     pub(crate) node_dials: NodeDials,
@@ -139,6 +141,7 @@ impl ClusterLinks {
             secret_store: None,
             admits_any_server: false,
             agent_ca: None,
+            upgrade_hook: None,
             agent_token: None,
             peer_dial: PeerDial::default(),
             node_dials: NodeDials::default(),

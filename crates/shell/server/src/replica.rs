@@ -82,6 +82,7 @@ impl Replica {
         consensus.max_command_bytes = consensus.max_command_bytes.max(max_bytes);
         consensus.apply_version =
             consensus.apply_version.min(options.max_apply_version.unwrap_or(u32::MAX));
+        consensus.upgrade_hook = options.links.upgrade_hook.clone();
         consensus.metrics = Arc::clone(&options.metrics);
         let directory = ServerDirectory::new(options.links.gossip.members());
         let rpc = options.links.rpc.clone();

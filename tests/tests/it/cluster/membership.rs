@@ -252,5 +252,5 @@ fn rolling_upgrade_raises_the_apply_version_last_and_forbids_a_downgrade() {
     std::fs::write(&metadata, last_seen).unwrap();
     datacenter.specs.get_mut(node).unwrap().extra_hcl += OLD_RELEASE;
     let log = failed_start(&mut datacenter, node);
-    assert!(log.lines().last().unwrap().contains("version"), "{log}");
+    assert!(log.lines().last().unwrap().contains("raft_max_apply_version"), "{log}");
 }

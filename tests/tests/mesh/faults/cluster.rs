@@ -335,8 +335,10 @@ fn doctor_names_each_fault_of_a_cluster() {
     let mut cluster = spec.with_hcl(&hcl).start(&scratch);
     "dc-s1".clone_into(&mut cluster.node);
     for agent in cluster.datacenter.agents() {
-        report::wait_until_healthy_except(agent, "doctor", &["admission.off"]).unwrap();
+        report::wait_until_healthy_except(agent, "doctor", &["admission.off", "version.held"])
+            .unwrap();
     }
+    diagnose(&cluster, &warning("version.held", &["holds the apply version at 5"])).unwrap();
     diagnose(&cluster, &warning("admission.off", &["raft_max_apply_version"])).unwrap();
     let mut failures = Vec::new();
     let faults = [server_faults(), certificate_faults(), token_faults(), gossip_faults()];

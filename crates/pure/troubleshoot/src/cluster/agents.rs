@@ -109,6 +109,9 @@ pub struct RaftView {
     pub applied_index: u64,
     pub can_write: bool,
     pub max_apply_version: u32,
+    /// `true` if `raft_max_apply_version` has lowered that version. Release 0.6.0 omits it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_version_held: bool,
     /// The latest Raft configuration that the server has.
     pub servers: Vec<RaftServer>,
 }

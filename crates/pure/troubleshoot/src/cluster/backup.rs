@@ -1,4 +1,4 @@
-//! Evaluates the scheduled backups of one server.
+//! Evaluates the backups of one server.
 
 use std::time::Duration;
 
@@ -57,6 +57,16 @@ pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Fi
     });
     let found = [finding(node, facts, may_read_agent), damaged, not_copied];
     found.into_iter().flatten().map(|finding| finding.on_host(node)).collect()
+}
+
+/// Reports that a leader has raised the apply version from `version` without a backup.
+pub fn upgrade_finding(node: &str, version: u32, cause: &str, may_read_agent: bool) -> Finding {
+    let cause = if may_read_agent { cause } else { "shown with agent:read" };
+    let summary = format!("{node} saved no backup before the apply version rose from {version}");
+    Finding::new(Code::BackupBeforeUpgrade, summary)
+        .effect("The previous release can restore only an older backup.")
+        .evidence(format!("Cause: {}.", one_line(cause)))
+        .on_host(node)
 }
 
 /// Reports a failing or overdue backup. A storage error names paths from the configuration, so it

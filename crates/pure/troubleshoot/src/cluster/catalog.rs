@@ -1,11 +1,13 @@
-//! Finds services that are stored in several spellings, and mesh gateways that are not used.
+//! Finds services that are stored in several spellings, mesh gateways that are not used, and nodes
+//! that a restore has kept for hosts that have not joined again.
 
 use model::{
     Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
 };
 use state::{
-    GatewayId, Store, gateway_verification::unverified_gateways, spelling::mixed_spellings,
+    GatewayId, Store, awaited_nodes::unverified_nodes, gateway_verification::unverified_gateways,
+    spelling::mixed_spellings,
 };
 
 use super::list_names;
@@ -32,6 +34,20 @@ pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Fi
         }
     }
     let mut findings = super::removed::former_peers(store, is_allowed);
+    let unverified: Vec<String> = unverified_nodes(store)
+        .filter(|node| {
+            let partition = Tenancy::of_partition(&node.partition);
+            may_read(Resource::Node, &partition, node.node.as_shared())
+        })
+        .map(|node| format!("{:?} in partition {}", node.node.as_str(), node.partition))
+        .collect();
+    if !unverified.is_empty() {
+        let summary = format!("hosts of the backup are unverified: {}", list_names(&unverified));
+        findings.push(Finding::new(Code::HostUnverified, summary).effect(
+            "Their instances keep the backup's health, even if they are down, until the grace \
+             period of the restore ends.",
+        ));
+    }
     if !mixed.is_empty() {
         let summary = format!("service names differ only in letter case: {}", list_names(&mixed));
         findings.push(Finding::new(Code::CatalogMixedSpelling, summary));

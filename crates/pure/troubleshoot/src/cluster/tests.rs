@@ -38,6 +38,7 @@ fn cluster(count: usize) -> ClusterFacts {
             applied_index: 50,
             can_write: true,
             max_apply_version: 6,
+            is_version_held: false,
             servers: servers.clone(),
         };
         let report = AgentReport {
@@ -286,6 +287,18 @@ fn version_skew_lists_the_agents_of_each_version() {
     assert_eq!(details[..2], ["apply version 5: s2", "apply version 6: s1, s3"]);
     report(&mut facts, 2).release = "0.2.0".into();
     assert_eq!(diagnose(&facts).findings[0].evidence[..2], ["0.1.0: s1, s2", "0.2.0: s3"]);
+}
+
+#[test]
+fn held_apply_version_is_a_warning_that_names_the_setting() {
+    let mut facts = cluster(3);
+    (0..2).for_each(|index| raft(&mut facts, index).is_version_held = true);
+    let summary = "raft_max_apply_version holds the apply version at 6 on s1, s2";
+    let held = diagnose(&facts);
+    assert_eq!((held.status, &*held.findings[0].summary), (Status::Warning, summary));
+    report(&mut facts, 2).release = "0.0.9".into();
+    let codes: Vec<Code> = diagnose(&facts).findings.into_iter().map(|it| it.code).collect();
+    assert_eq!(codes, [Code::VersionSkew, Code::VersionHeld]);
 }
 
 #[test]

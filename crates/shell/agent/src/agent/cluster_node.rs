@@ -14,6 +14,7 @@ use super::followed_cluster;
 use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError, WanPool,
+    backups::upgrade::UpgradeBackup,
     identity::{
         agent_ca::{self, ManagedFiles},
         connect_roots::trust_stored_roots,
@@ -37,6 +38,7 @@ pub(super) struct ClusterNode {
     pub(super) wan_pool: WanPool,
     pub(super) links: ClusterLinks,
     pub(super) doctor: Arc<DoctorState>,
+    pub(super) upgrade_backup: Arc<UpgradeBackup>,
     pub(super) tickets: Arc<super::member_calls::Tickets>,
     /// `None` on a client agent.
     pub(super) rpc_listener: Option<RpcListener>,
@@ -82,6 +84,8 @@ impl ClusterNode {
         let mut links = ClusterLinks::new(rpc, gossip).with_agent_token(agent_token);
         links.secret_store = config.state_dir().map(|path| Arc::new(SecretFile::new(path)) as _);
         links.agent_ca = agent_ca;
+        let upgrade_backup = Arc::new(UpgradeBackup::new(config, node_id));
+        links.upgrade_hook = Some(Arc::clone(&upgrade_backup) as _);
         links.admits_any_server = config.raft.admits_any_server;
         if !config.connect.dials_peers_through_proxy {
             links.dial_peers_directly();
@@ -100,6 +104,7 @@ impl ClusterNode {
                 wan_pool,
                 links,
                 doctor,
+                upgrade_backup,
                 tickets: Arc::default(),
                 rpc_listener: None,
                 budget: Budget::default(),
@@ -143,6 +148,7 @@ impl ClusterNode {
             wan_pool,
             links,
             doctor,
+            upgrade_backup,
             tickets: Arc::default(),
             rpc_listener,
             budget,
@@ -150,6 +156,7 @@ impl ClusterNode {
     }
 
     pub(super) fn reload(&self, config: &AgentConfig) {
+        self.upgrade_backup.reload(config);
         if let Some(listener) = &self.rpc_listener {
             listener.reload(&config.limits);
         }

@@ -83,10 +83,21 @@ impl Series {
         }))
     }
 
-    /// Saves an archive. A failure leaves no file, so that retries do not accumulate them.
+    /// Like [`Self::add_with`], for an archive that arrives in chunks.
     pub(super) fn add(
         &self,
-        chunks: impl Iterator<Item = io::Result<Bytes>>,
+        mut chunks: impl Iterator<Item = io::Result<Bytes>>,
+        now: Timestamp,
+        data_dir: Option<&Path>,
+    ) -> io::Result<PathBuf> {
+        self.add_with(|to| chunks.try_for_each(|chunk| to.write_all(&chunk?)), now, data_dir)
+    }
+
+    /// Saves the archive that `content` writes. A failure leaves no file, so that retries do not
+    /// accumulate them.
+    pub(super) fn add_with(
+        &self,
+        content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
         now: Timestamp,
         data_dir: Option<&Path>,
     ) -> io::Result<PathBuf> {
@@ -100,7 +111,7 @@ impl Series {
         let partial = self.directory.join(format!(".{}partial", self.prefix));
         // Remove the partial file that a server may have left if it was killed during a backup.
         remove(&partial)?;
-        write(&partial, chunks, data_dir)
+        write(&partial, content, data_dir)
             .and_then(|()| verify(&partial))
             .and_then(|_| call(|| fs::rename(&partial, &path)))
             .inspect_err(|_| drop(remove(&partial)))?;
@@ -129,6 +140,21 @@ impl Series {
         // Continue after an error, so that one protected file does not preserve all older ones.
         let results: Vec<_> = all().filter(|path| !kept.contains(path)).map(remove).collect();
         results.into_iter().find(Result::is_err).unwrap_or(Ok(()))
+    }
+
+    /// Describes a failed operation on the series, with its remedy.
+    pub(super) fn explain(&self, error: &io::Error) -> String {
+        let remedy = match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free disk space",
+            ErrorKind::ReadOnlyFilesystem => {
+                "mount it writable, and under systemd list it in ReadWritePaths"
+            }
+            ErrorKind::PermissionDenied | ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
+                "make it a directory in which the agent's user can write"
+            }
+            _ => "check the disk and the agent's limits",
+        };
+        format!("{}: {error}; {remedy}, or change backup.directory", self.directory.display())
     }
 
     /// Returns the file that records the last success of `backup.command`.
@@ -169,20 +195,33 @@ impl Series {
 
 fn write(
     path: &Path,
-    chunks: impl Iterator<Item = io::Result<Bytes>>,
+    content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     data_dir: Option<&Path>,
 ) -> io::Result<()> {
-    let mut file = call(|| File::options().write(true).create_new(true).mode(0o600).open(path))?;
+    let file = call(|| File::options().write(true).create_new(true).mode(0o600).open(path))?;
     let data_device = data_dir.and_then(|it| fs::metadata(it).ok()).map(|it| it.dev());
     let shares_disk = data_device == Some(call(|| file.metadata())?.dev());
-    for chunk in chunks {
-        let chunk = chunk?;
-        if shares_disk {
-            check_space(&file, chunk.len() as u64)?;
-        }
-        call(|| file.write_all(&chunk))?;
-    }
+    content(&mut BackupFile { file: &file, shares_disk })?;
     call(|| file.sync_all())
+}
+
+/// A file that leaves space for the Raft log, if they share a disk.
+struct BackupFile<'f> {
+    file: &'f File,
+    shares_disk: bool,
+}
+
+impl Write for BackupFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.shares_disk {
+            check_space(self.file, bytes.len() as u64)?;
+        }
+        call(|| self.file.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 pub(super) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {

@@ -17,6 +17,7 @@ use crate::{
     lineage,
     membership::ReplicationStatus,
     rt::{self, channel::watch},
+    version_limit,
 };
 
 /// Evidence of leadership that a read requires.
@@ -66,6 +67,11 @@ impl Consensus {
                 .map(|(voter, _)| voter)
                 .collect(),
         }
+    }
+
+    /// Tells the operator what keeps the apply version below `required`. Meaningful on the leader.
+    pub fn version_remedy(&self, required: u32) -> String {
+        version_limit::remedy(&self.inner.view, required)
     }
 
     /// Writes the first configuration, in which all `servers` vote, and starts an election. Any

@@ -52,6 +52,11 @@ pub(super) struct Applier {
 /// Rejects a store whose apply version is newer than this release supports.
 pub(crate) fn check_apply_version(store: &Store, supported: u32) -> Result<(), String> {
     let cluster_version = store.apply_version();
+    if cluster_version > supported && cluster_version <= state::APPLY_VERSION {
+        return Err(format!(
+            "the cluster is at command version {cluster_version}, but raft_max_apply_version is {supported}; remove that setting, because the version never falls"
+        ));
+    }
     if cluster_version > supported {
         return Err(format!(
             "the cluster is at command version {cluster_version}, but this release supports up to {supported}; run the newer release"

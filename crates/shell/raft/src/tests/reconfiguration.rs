@@ -168,7 +168,7 @@ async fn apply_version_is_the_minimum_and_older_servers_are_rejected() {
         })
         .await;
     let error = cluster.server(cluster.leader().await).add_learner(old).await.unwrap_err();
-    assert!(error.to_string().contains("upgrade that server"), "{error}");
+    assert!(error.to_string().contains("remove its raft_max_apply_version"), "{error}");
 }
 
 fn peer(number: usize) -> Peer {

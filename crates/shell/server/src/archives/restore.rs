@@ -226,12 +226,13 @@ impl SnapshotRestorer {
                 state::restore::discard_agent_ca(&mut store);
             }
             let token = caller_token.as_ref();
-            warnings.extend(state::restore_access::keep(
-                &mut store,
-                &running,
-                token,
-                replica.cluster_time().estimate,
-            ));
+            let keep_access = if params.only_once {
+                state::restore_access::keep_at_first_restore
+            } else {
+                state::restore_access::keep
+            };
+            let time = replica.cluster_time().estimate;
+            warnings.extend(keep_access(&mut store, &running, token, time));
             let is_current =
                 |name: &String| servers.iter().any(|server| server.node.node.matches_ascii(name));
             let mut former_servers = state::restore::server_nodes(&store);
@@ -444,9 +445,10 @@ impl PeerFeature {
         if replica.store().apply_version() >= version {
             return Ok(());
         }
+        let remedy = replica.consensus().version_remedy(version);
         Err(RpcError::InvalidRequest(format!(
-            "nothing was restored: the snapshot has {content}; upgrade all servers to Proconsul \
-             {release} or later"
+            "nothing was restored: the snapshot has {content}, which need the apply version of \
+             Proconsul {release}; {remedy}"
         )))
     }
 }

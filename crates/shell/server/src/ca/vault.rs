@@ -451,5 +451,8 @@ pub(crate) async fn require_vault_support(replica: &Replica) -> Result<(), RpcEr
     if replica.store().apply_version() >= VAULT_CA_VERSION {
         return Ok(());
     }
-    Err(invalid_request("the Vault CA provider needs version 0.4.0 on every server; upgrade them"))
+    let remedy = replica.consensus().version_remedy(VAULT_CA_VERSION);
+    Err(invalid_request(format!(
+        "the Vault CA provider needs the apply version of Proconsul 0.4.0; {remedy}"
+    )))
 }

@@ -105,7 +105,7 @@ fn tunnel_role(
             "-one-way is only for a cluster whose mesh gateways are all outbound-only; omit it, and export nothing to the peer"
         }
         _ if store.apply_version() < TUNNELS_VERSION => {
-            "this cluster's mesh gateways are outbound-only, which some of its servers do not support; upgrade all servers"
+            "this cluster's mesh gateways are outbound-only, which some of its servers do not support; upgrade all servers, and remove raft_max_apply_version"
         }
         (true, true) => return Ok(Some(TunnelRole::OneWay)),
         (true, false) if token.tunnels => return Ok(Some(TunnelRole::Site)),

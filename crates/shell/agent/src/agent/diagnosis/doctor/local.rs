@@ -177,6 +177,7 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     }
     let backups = agent.shared.backups.facts(&agent.config());
     findings.extend(backups.iter().flat_map(|it| backup::findings(&facts.name, it, may_read)));
+    findings.extend(agent.shared.node.upgrade_backup.finding(&facts.name, may_read));
     let backup_age = backups.and_then(|it| it.age);
     Inspection { disk: facts.disk.and_then(Result::ok), status, backup_age, findings }
 }
@@ -225,6 +226,7 @@ fn raft_view(server: &Server, status: &LocalStatus) -> RaftView {
         applied_index: status.raft.applied_index,
         can_write: server.write_failure().is_none(),
         max_apply_version: status.max_apply_version,
+        is_version_held: status.max_apply_version < state::APPLY_VERSION,
         servers: status.cluster.servers.iter().map(describe).collect(),
     }
 }
