@@ -38,8 +38,8 @@ pub fn keep(
     merge(archive, running, caller, now, false)
 }
 
-/// Like [`keep`], for the first restore of a cluster. If that is the one of `cluster init -restore`,
-/// the archive's client hosts keep their instances on [unverified nodes](awaited_nodes).
+/// Like [`keep`], for the first restore of a cluster. In `cluster init -restore`, the archive's
+/// client hosts keep their instances on [unverified nodes](awaited_nodes).
 pub fn keep_at_first_restore(
     archive: &mut Store,
     running: &Store,
