@@ -8,7 +8,9 @@
 mod certificates;
 mod check;
 mod list;
+mod partition_exports;
 
 pub use certificates::{CertificateRole, StoredCertificate, gateway_certificates};
 pub use check::{CheckConfiguration, CheckReferences, ConfigurationFacts, Missing, MissingKind};
 pub use list::Reference;
+pub use partition_exports::{PartitionExport, PartitionExportList};

@@ -10,7 +10,8 @@ use model::{
     acl::{Access::Read, Authorizer, Permission, Required, Resource},
     catalog::CONSUL_SERVICE_NAME,
     config_entry::{
-        ApiGateway, Entries, EntryKind, GroupMember, SamenessGroup, permissions::required_to_read,
+        ApiGateway, Entries, EntryKind, ExportedServices, GroupMember, SamenessGroup,
+        permissions::required_to_read,
     },
     intention::Service,
     peering::{referenced_group, validate_name},
@@ -23,6 +24,7 @@ use syntax::spelling::closest;
 use super::{
     certificates::{StoredCertificate, stored_certificates},
     list::{Reference, tenancy_of},
+    partition_exports::{PartitionExport, exports_of},
 };
 use crate::{
     Key, Reader,
@@ -81,6 +83,9 @@ pub struct ConfigurationFacts {
     /// Number of missing objects of each kind, including those that `missing` omits.
     pub totals: Vec<(MissingKind, usize)>,
     pub certificates: Vec<StoredCertificate>,
+    /// The exports to a partition that was created after them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub newer_consumers: Vec<PartitionExport>,
 }
 
 impl Query for CheckReferences {
@@ -137,7 +142,7 @@ impl Query for CheckConfiguration {
     }
 
     fn row_count(facts: &ConfigurationFacts) -> usize {
-        facts.missing.len() + facts.certificates.len()
+        facts.missing.len() + facts.certificates.len() + facts.newer_consumers.len()
     }
 }
 
@@ -181,7 +186,10 @@ impl CheckConfiguration {
         for (reference, referrers) in &all {
             checker.add(reference, referrers);
         }
+        let exporters = entries.iter().filter(|entry| entry.kind() == ExportedServices::KIND);
+        let exports = exporters.flat_map(|entry| exports_of(reader, entry.tenancy().partition()));
         ConfigurationFacts {
+            newer_consumers: exports.filter(|it| it.is_consumer_newer).take(MAX_MISSING).collect(),
             missing: checker.missing,
             totals: checker.totals.into_iter().collect(),
             certificates: stored_certificates(reader, &prefix, &entries, |it| all.contains_key(it)),

@@ -46,6 +46,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     };
     let partition = tenancy.partition.clone();
     let path_check = PathCheck::of_entry(&entry);
+    let newer_consumers = references::newer_consumers(&call, &partition, entry.kind()).await;
     let altered_values = entry.altered_values(&value);
     let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
     // Validate first, so that the warnings describe the normalized entry.
@@ -73,6 +74,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         return call.json(&false);
     }
     warnings.extend(references::missing(&call, referenced).await);
+    warnings.extend(references::still_consuming(&call, &partition, newer_consumers).await);
     warnings.extend(altered_values);
     if let Some(check) = route_check {
         warnings.extend(check.warnings(&call).await);

@@ -8,12 +8,16 @@ use serde::Serialize;
 use server::RpcQuery;
 use state::{Command, query};
 
+use super::config::references;
 use crate::{
     call::Call,
     error::HttpError,
     request::decode::{DECODE_FAILED, tenancy},
     response::{meta::Meta, reply::Reply},
 };
+
+const WITHDRAW_EXPORTS: &str =
+    "to prevent that, remove the name from their exported-services and sameness-group entries";
 
 /// `GET /v1/partitions`
 pub(super) async fn list_partitions(call: Call) -> Result<Reply, HttpError> {
@@ -36,7 +40,7 @@ pub(super) async fn partition(call: Call) -> Result<Reply, HttpError> {
             let name = require_matching_name(&name, &partition.name)?;
             put_partition(&call, Partition { name, ..partition }, false).await
         }
-        Method::DELETE => apply_and_reply(&call, Command::PartitionDelete { name }).await,
+        Method::DELETE => delete_partition(&call, name).await,
         _ => {
             let (found, meta) = call.read(&query::PartitionGet { name }).await?.into_parts();
             object_or_404(&call, found, &meta)
@@ -52,7 +56,23 @@ async fn put_partition(
     let query = query::PartitionGet { name: partition.name.clone() };
     apply_and_reply(call, Command::PartitionPut { partition, create }).await?;
     let (found, meta) = read_after_write(call, &query).await?.into_parts();
-    object_or_404(call, found, &meta)
+    // An update also creates an absent partition.
+    let is_new = found.as_ref().is_some_and(|it| it.create_index == it.modify_index);
+    let reply = object_or_404(call, found, &meta)?;
+    let exporters = if is_new { references::exporters_to(call, &query.name).await } else { None };
+    let Some(exporters) = exporters else { return Ok(reply) };
+    Ok(reply.with_warning(&format!(
+        "these partitions already export services to the name {:?}, which its tokens can now read: {exporters}; {WITHDRAW_EXPORTS}",
+        query.name
+    )))
+}
+
+async fn delete_partition(call: &Call, name: Str) -> Result<Reply, HttpError> {
+    let reply = apply_and_reply(call, Command::PartitionDelete { name: name.clone() }).await?;
+    let Some(exporters) = references::exporters_to(call, &name).await else { return Ok(reply) };
+    Ok(reply.with_warning(&format!(
+        "these partitions still export services to the name {name:?}, which the next partition of that name can read: {exporters}; {WITHDRAW_EXPORTS}"
+    )))
 }
 
 /// `GET /v1/namespaces`

@@ -240,6 +240,7 @@ rpc_queries! {
     TrafficList since 4: troubleshoot::pairs::TrafficQuery,
     MissingReferences since 5: state::references::CheckReferences,
     ConfigurationCheck since 5 else "lacks this check": state::references::CheckConfiguration,
+    PartitionExportList since 7: state::references::PartitionExportList,
     StandbyList since 5 else "lacks this check": mesh::failover::StandbyQuery,
     ServiceCallers since 3: mesh::CallersQuery,
     BoundGateways since 4: mesh::consul_agent::BoundGateways,

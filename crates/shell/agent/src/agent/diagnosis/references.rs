@@ -14,7 +14,7 @@ use state::{
     query::{CaRootsGet, PeeringList},
     references::{
         CertificateRole, CheckConfiguration, ConfigurationFacts, Missing, MissingKind,
-        StoredCertificate,
+        PartitionExport, StoredCertificate,
     },
 };
 use tokio::time::timeout;
@@ -130,6 +130,9 @@ fn evaluate(facts: &ConfigurationFacts, now: Timestamp) -> Vec<Finding> {
     let dates = facts.certificates.iter().filter_map(|it| certificates::finding(it, now));
     let (invalid, expiring): (Vec<_>, Vec<_>) = dates.partition(|it| it.status == Status::Broken);
     let mut findings: Vec<Finding> = [invalid, expiring].into_iter().filter_map(merge).collect();
+    let newer = facts.newer_consumers.iter().filter_map(PartitionExport::warning);
+    findings
+        .extend(merge(newer.map(|it| Finding::new(Code::ReferenceNewerPartition, it)).collect()));
     for (kind, total) in &facts.totals {
         let missing = facts.missing.iter().filter(|it| it.kind == *kind);
         let mut lines = missing.take(MAX_LISTED).map(describe);
@@ -219,7 +222,7 @@ mod tests {
         let mut facts = ConfigurationFacts {
             missing: vec![missing("east"), missing("west")],
             totals: vec![(MissingKind::Import, 2)],
-            certificates: Vec::new(),
+            ..Default::default()
         };
         for (partition, name, suspended) in
             [("default", "east", true), ("default", "west", false), ("team", "west", true)]
@@ -248,6 +251,7 @@ mod tests {
             missing: (0..100).map(missing).collect(),
             totals: vec![(MissingKind::Service, 5_000)],
             certificates: vec![certificate(CertificateRole::Served, 0, 99); 50],
+            ..Default::default()
         };
         let findings = evaluate(&facts, day(100));
         let [expired, services] = &findings[..] else { panic!("{findings:?}") };

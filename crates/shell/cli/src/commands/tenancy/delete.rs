@@ -27,11 +27,13 @@ impl<N: TenancyLevel> Subcommand for Delete<N> {
         let name = super::name_argument(&call.args)?;
         let client = call.client(&self.http)?;
         let context = format!("Error deleting {} \"{name}\"", N::LABEL);
-        client.delete(&format!("{}/{name}", N::ITEM_PATH)).send_ok().await.context(&context)?;
+        let response =
+            client.delete(&format!("{}/{name}", N::ITEM_PATH)).send_ok().await.context(&context)?;
         let mut label = N::LABEL.to_owned();
         if let Some(first) = label.get_mut(..1) {
             first.make_ascii_uppercase();
         }
-        Ok(Report::line(format!("{label} \"{name}\" deleted successfully")))
+        Ok(Report::line(format!("{label} \"{name}\" deleted successfully"))
+            .warnings(response.warnings()))
     }
 }

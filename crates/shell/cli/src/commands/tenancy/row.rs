@@ -39,15 +39,15 @@ impl OutputFormat {
         }
     }
 
-    /// Renders a single object.
+    /// Renders a single object, and the response's warnings.
     pub(super) fn render_one(self, response: &Response) -> Result<Report, ClientError> {
         if self.json {
-            return render_json(response);
+            return Ok(render_json(response)?.warnings(response.warnings()));
         }
         let row: TenancyRow = response.json()?;
         let mut lines = vec![format!("Name: {}", row.name)];
         lines.extend(self.detail_lines(&row, !row.description.is_empty()));
-        Ok(Report::lines(lines))
+        Ok(Report::lines(lines).warnings(response.warnings()))
     }
 
     /// Renders a list of objects.

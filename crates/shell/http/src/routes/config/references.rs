@@ -1,4 +1,5 @@
-//! Warnings for a write that refers to a missing object, or that deletes one in use.
+//! Warnings for a write that refers to a missing object, that deletes one in use, or that concerns
+//! the exports to a partition's name.
 //!
 //! A failed check yields no warning, because the write has already succeeded.
 
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 use model::{ConfigEntry, Str, Timestamp};
 use state::references::{
-    CheckConfiguration, CheckReferences, MissingKind, Reference, StoredCertificate,
+    CheckConfiguration, CheckReferences, MissingKind, PartitionExport, PartitionExportList,
+    Reference, StoredCertificate,
 };
 use tokio::time::timeout;
 
@@ -57,6 +59,52 @@ pub(super) async fn after_deletion(call: &Call, partition: &Str, kind: &str) -> 
         read.into_parts().0.missing.into_iter().filter(|it| it.kind == MissingKind::Entry);
     let warnings = entries.map(|it| format!("{}: {}", it.referrers.join(", "), it.problem));
     warnings.take(MAX_WARNINGS).collect()
+}
+
+/// Returns the partition's exports whose consumer is newer than they are. A write of `kind` ends
+/// the finding about them, so call this before it, and pass the result to [`still_consuming`].
+pub(super) async fn newer_consumers(
+    call: &Call,
+    partition: &Str,
+    kind: &str,
+) -> Vec<PartitionExport> {
+    if !matches!(kind, "exported-services" | "sameness-group") {
+        return Vec::new();
+    }
+    let mut exports = read_exports(call, PartitionExportList::ByExporter(partition.clone())).await;
+    exports.retain(|export| export.is_consumer_newer);
+    exports
+}
+
+/// Returns a warning for each of the `earlier` exports that the write has not withdrawn.
+pub(super) async fn still_consuming(
+    call: &Call,
+    partition: &Str,
+    mut earlier: Vec<PartitionExport>,
+) -> Vec<String> {
+    if earlier.is_empty() {
+        return Vec::new();
+    }
+    let current = read_exports(call, PartitionExportList::ByExporter(partition.clone())).await;
+    earlier.retain(|export| current.iter().any(|it| it.consumer == export.consumer));
+    earlier.iter().filter_map(PartitionExport::warning).take(MAX_WARNINGS).collect()
+}
+
+/// Lists the partitions that export to the name `consumer`, or returns `None` if none does.
+pub(crate) async fn exporters_to(call: &Call, consumer: &Str) -> Option<String> {
+    let exports = read_exports(call, PartitionExportList::ByConsumer(consumer.clone())).await;
+    let mut names: Vec<String> =
+        exports.iter().take(MAX_WARNINGS).map(|it| format!("{:?}", it.exporter)).collect();
+    let omitted = exports.len() - names.len();
+    names.extend((omitted > 0).then(|| format!("{omitted} more")));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+async fn read_exports(call: &Call, query: PartitionExportList) -> Vec<PartitionExport> {
+    let Ok(Ok(read)) = Box::pin(timeout(TIMEOUT, call.read_non_blocking(&query))).await else {
+        return Vec::new();
+    };
+    read.into_parts().0
 }
 
 /// Returns a warning if `entry` holds a certificate that is invalid or about to expire.

@@ -172,6 +172,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     let missing =
         state::references::Reference::Peer { scope: Scope::peer("default", "x"), is_exact: true };
     checker.check(state::references::CheckReferences { references: vec![missing] });
+    checker.check(state::references::PartitionExportList::ByConsumer(default_name()));
     checker.check(mesh::failover::StandbyQuery { datacenter: "dc1".into(), partition: None });
     checker.check(DeniedHosts { partition: default_name() });
     let agent_token = model::Secret::default();
