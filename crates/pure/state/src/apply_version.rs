@@ -58,6 +58,8 @@ pub(crate) const PARTITION_ACLS_VERSION: u32 = 10;
 pub(crate) const SHARED_TAGS_VERSION: u32 = 11;
 /// First version in which the write of a config entry is checked only for what it adds.
 pub(crate) const OLD_FAULTS_VERSION: u32 = 11;
+/// First version in which a policy takes the name of an unedited and unused `namespace-management`.
+pub(crate) const REPLACEABLE_POLICY_VERSION: u32 = 11;
 
 /// First version with the record of changes.
 pub(crate) const CHANGES_VERSION: u32 = 10;

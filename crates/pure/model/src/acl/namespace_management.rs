@@ -1,5 +1,5 @@
 //! The policy `namespace-management`, which each new namespace gets. Unlike a built-in policy, it
-//! can be changed and deleted.
+//! can be changed and deleted, and while it is unused it yields its name to another policy.
 
 use super::{
     Policy,
@@ -34,6 +34,16 @@ impl Policy {
             rules: rule_text::render(&RULES, "").into(),
             ..Self::new(tenancy)
         }
+    }
+
+    /// Returns `true` for a stored policy that is exactly as its namespace's creation wrote it. The
+    /// ID tells it from a user's policy with the same content.
+    pub fn is_unedited_namespace_management(&self) -> bool {
+        let initial = Self::namespace_management(&self.tenancy(), self.create_index);
+        self.is_namespace_management()
+            && self.id == initial.id
+            && self.description == initial.description
+            && self.datacenters.is_empty()
     }
 
     /// Returns `true` for a namespace's initial policy, unless its name or rules were changed.

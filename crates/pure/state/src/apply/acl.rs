@@ -6,19 +6,25 @@ pub(super) mod tokens;
 
 use model::{
     Namespace, Str, Tenancy,
-    acl::{Policy, Role},
+    acl::{Link, Policy, Role},
 };
 
 use self::links::LinkTarget;
 use super::{tenancy, transaction::Transaction};
 use crate::{
-    AclApplyError, AclCommand, ApplyError, Key, Reply, Store, apply_error::acl_conflict,
-    apply_version::PARTITION_ACLS_VERSION, keys::acl_key, table::Table,
+    AclApplyError, AclCommand, ApplyError, Key, Reply, Store,
+    apply_error::acl_conflict,
+    apply_version::{PARTITION_ACLS_VERSION, REPLACEABLE_POLICY_VERSION},
+    keys::acl_key,
+    table::Table,
 };
 
 pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Reply, ApplyError> {
     match command {
-        AclCommand::PolicyPut { policy, create } => put_policy(tx, policy, *create),
+        AclCommand::PolicyPut { policy, create } => {
+            remove_unused_initial_policy(tx, policy)?;
+            put_policy(tx, policy, *create)
+        }
         AclCommand::PolicyDelete { tenancy, id } => {
             let key = acl_key(tenancy, id);
             if let Some(policy) = tx.store.acl_policies.get(&key)
@@ -69,6 +75,32 @@ pub(super) fn put_namespace_with_policy(
         put_policy(tx, &policy, true)?;
     }
     Ok(reply)
+}
+
+/// Frees the name of an unedited and unused `namespace-management` for `policy`, because a program
+/// may create its own policy of that name in a new namespace.
+fn remove_unused_initial_policy(
+    tx: &mut Transaction<'_>,
+    policy: &Policy,
+) -> Result<(), ApplyError> {
+    let tenancy = policy.tenancy();
+    let holder = tx.store.acl_policy_names.get(&acl_key(&tenancy, &policy.name.to_lowercase()));
+    let Some(id) = holder.filter(|id| ***id != policy.id) else { return Ok(()) };
+    let key = acl_key(&tenancy, id);
+    let is_replaceable = tx.store.apply_version() >= REPLACEABLE_POLICY_VERSION
+        && tx.store.acl_policies.get(&key).is_some_and(|it| it.is_unedited_namespace_management())
+        && !is_linked_by_id(tx.store, &tenancy, id);
+    if is_replaceable { delete_policy(tx, &key) } else { Ok(()) }
+}
+
+/// Returns `true` if a token, a role or the namespace links to the policy `id`. A namespace default
+/// or a binding rule that has only the name asks for whichever policy has it.
+fn is_linked_by_id(store: &Store, tenancy: &Tenancy, id: &str) -> bool {
+    let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
+    let has_link = |links: &[Link]| links.iter().any(|link| link.id.eq_ignore_ascii_case(id));
+    store.acl_tokens.range(&key).any(|(_, row)| has_link(&row.value.grants.policies))
+        || store.acl_roles.range(&key).any(|(_, row)| has_link(&row.value.grants.policies))
+        || store.namespaces.get(&key).is_some_and(|it| has_link(&it.acl_defaults("PolicyDefaults")))
 }
 
 pub(super) fn put_policy(

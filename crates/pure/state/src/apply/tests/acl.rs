@@ -65,6 +65,79 @@ fn new_namespace_gets_its_management_policy_once() {
     assert!(policies_after_put(&mut store, "new").is_empty());
 }
 
+/// Returns a store with the namespace `team`, and that namespace's initial policy.
+fn store_with_initial_policy(version: u32) -> (Store, Policy) {
+    let mut store = Store::default();
+    apply(&mut store, Command::RaiseApplyVersion { version });
+    apply(&mut store, tenancies::namespace_put("default", "team"));
+    let policies =
+        store.query(&query::PolicyList { tenancy: tenancies::tenancy("default", "team") });
+    (store, Policy::clone(&policies[0]))
+}
+
+fn defaults_put(link: &serde_json::Value) -> Command {
+    let namespace = json!({"Name": "team", "ACLs": {"PolicyDefaults": [link]}});
+    Command::NamespacePut { namespace: serde_json::from_value(namespace).unwrap(), create: false }
+}
+
+#[test]
+fn own_policy_replaces_the_initial_policy_once_from_version_11() {
+    for (version, name, is_renamed) in [
+        (10, "namespace-management", false),
+        (11, "namespace-management", false),
+        (11, "Namespace-Management", false),
+        (11, "namespace-management", true),
+    ] {
+        let (mut store, initial) = store_with_initial_policy(version);
+        apply(&mut store, defaults_put(&json!({"Name": name}))).reply.into_result().unwrap();
+        let mut put = |id: &str, name: &str, create| {
+            let policy = Policy { id: id.into(), name: name.into(), ..initial.clone() };
+            apply_acl(&mut store, AclCommand::PolicyPut { policy, create })
+        };
+        if is_renamed {
+            put("1", "other", true).unwrap();
+        }
+        assert_eq!(put("1", name, !is_renamed).is_ok(), version == 11);
+        assert!(put("2", name, true).unwrap_err().ends_with("already exists"));
+        let stored = store.query(&query::PolicyList { tenancy: initial.tenancy() });
+        let ids: Vec<&str> = stored.iter().map(|it| &*it.id).collect();
+        assert_eq!(ids, [if version == 11 { "1" } else { &*initial.id }]);
+    }
+}
+
+#[test]
+fn edited_or_used_initial_policy_keeps_its_name() {
+    let (store, initial) = store_with_initial_policy(11);
+    let tenancy = initial.tenancy();
+    let links = [link("", &initial.name)];
+    let edit = |policy| Command::Acl(AclCommand::PolicyPut { policy, create: false });
+    let mut role = Role { id: "r".into(), name: "r".into(), ..Role::new(&tenancy) };
+    role.grants.policies = links.to_vec();
+    let token = token("t", &links).with_tenancy(&tenancy);
+    for command in [
+        edit(Policy { rules: "".into(), ..initial.clone() }),
+        edit(Policy { description: "ours".into(), ..initial.clone() }),
+        edit(Policy { datacenters: vec!["dc1".into()], ..initial.clone() }),
+        Command::Acl(AclCommand::RolePut { role, create: true }),
+        Command::Acl(AclCommand::TokenPut { token, create: true }),
+        defaults_put(&json!({"ID": initial.id})),
+    ] {
+        let mut store = store.clone();
+        apply(&mut store, command.clone()).reply.into_result().unwrap();
+        let policy = policy("1", &initial.name, "").with_tenancy(&tenancy);
+        let result = apply_acl(&mut store, AclCommand::PolicyPut { policy, create: true });
+        assert!(result.is_err_and(|it| it.ends_with("already exists")), "{command:?}");
+    }
+}
+
+#[test]
+fn rejected_update_leaves_the_initial_policy() {
+    let (mut store, initial) = store_with_initial_policy(11);
+    let policy = Policy { id: "absent".into(), ..initial.clone() };
+    assert!(apply_acl(&mut store, AclCommand::PolicyPut { policy, create: false }).is_err());
+    assert_eq!(*store.query(&query::PolicyList { tenancy: initial.tenancy() })[0], initial);
+}
+
 #[test]
 fn objects_that_span_a_partition_wait_for_every_server() {
     for (partition, rules, since) in [
