@@ -57,6 +57,14 @@ impl ScopeResolver<'_> {
         Self { token: self.token.map(|(identity, _)| (identity, subject())), ..self }
     }
 
+    /// Returns the agent's tenancy for a list, if the token supplies another partition in its place.
+    pub(crate) fn replaced_tenancy(&self) -> Option<Tenancy> {
+        self.token?;
+        let completed = self.complete(self.requested);
+        let fallback = Self { token: None, ..*self }.tenancy_for_list().ok()?;
+        (completed.partition.as_ref()?.name != fallback.partition).then_some(fallback)
+    }
+
     /// Takes into account the partition and namespace of one of a request's two services. Access to
     /// one service can authorize the request, and the other one must then keep its meaning.
     pub(crate) fn beside(self, parts: [(NameSource, &str); 2]) -> Self {

@@ -64,8 +64,16 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
             call.json(&true)
         }
         _ => {
-            let query = IntentionGet::ById { partition: call.partition()?, id: id.as_str().into() };
-            read(&call, query).await
+            let by_id = |partition| IntentionGet::ById { partition, id: id.as_str().into() };
+            // The token may read an intention in the agent's partition by its source.
+            if let Some(replaced) = call.scope().replaced_tenancy() {
+                let query = by_id(replaced.partition);
+                let lookup = call.read_non_blocking(&query).await?;
+                if matches!(lookup.result.value(), IntentionLookup::Found(_)) {
+                    return read(&call, query).await;
+                }
+            }
+            read(&call, by_id(call.partition()?)).await
         }
     }
 }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use http::{Method, request::Parts};
 use mesh::{DefaultPolicy, request::RequestSpec};
 use model::{
-    Str, Tenancy,
+    ConfigEntry, Str, Tenancy,
     acl::{Access, Permission, Resource},
     intention::{self, Service, iter_intentions, sort_intentions, sorted_by_precedence},
 };
@@ -34,19 +34,47 @@ pub(super) async fn list_or_create(call: Call) -> Result<Reply, HttpError> {
 }
 
 async fn list(call: Call) -> Result<Reply, HttpError> {
-    let mut tenancy = call.scope().tenancy_for_list()?;
-    // A token also reads intentions by their source, so the namespace that it supplies must not
-    // hide those in `default`.
-    if call.requested_tenancy.namespace.is_none() && &*tenancy.namespace != model::tenancy::DEFAULT
-    {
-        tenancy = Tenancy::all_namespaces(&tenancy.partition);
-    }
-    let query = query::IntentionList { tenancy, keep_groups: true };
-    let (entries, meta) = call.read(&query).await?.into_parts();
+    // A token also reads intentions by their source, so the tenancy that it supplies must hide
+    // neither those in `default` nor those in the agent's partition.
+    let supplied = call.scope().tenancy_for_list().map(|tenancy| {
+        let is_supplied = call.requested_tenancy.namespace.is_none()
+            && &*tenancy.namespace != model::tenancy::DEFAULT;
+        if is_supplied { Tenancy::all_namespaces(&tenancy.partition) } else { tenancy }
+    });
+    let query = |tenancy| query::IntentionList { tenancy, keep_groups: true };
+    let (entries, meta) = match (supplied, call.scope().replaced_tenancy()) {
+        (Ok(own), Some(replaced)) => {
+            Box::pin(read_both(&call, &query(own), &query(replaced))).await?
+        }
+        // The requested namespace may exist only in the agent's partition.
+        (Ok(only), None) | (Err(_), Some(only)) => call.read(&query(only)).await?.into_parts(),
+        (Err(error), None) => return Err(error),
+    };
     let all = sorted_by_precedence(entries.iter().map(|entry| &**entry));
     let rows: Vec<Intention> = all.iter().map(Intention::from).collect();
     let intentions = call.apply_filter(rows, INTENTION).await?;
     Ok(call.json(&intentions)?.with_meta(&meta))
+}
+
+/// Reads two lists, and blocks until either changes. They are separate queries, which servers of
+/// every release answer.
+async fn read_both(
+    call: &Call,
+    one: &query::IntentionList,
+    another: &query::IntentionList,
+) -> Result<(Vec<Arc<ConfigEntry>>, Meta), HttpError> {
+    let (woken_index, woken, other) = tokio::select! {
+        read = call.read(one) => (read?.meta.index, one, another),
+        read = call.read(another) => (read?.meta.index, another, one),
+    };
+    let (mut entries, mut meta) = call.read_non_blocking(other).await?.into_parts();
+    // Read the first list again, because the second one's index may cover a later change to it.
+    // The index of this last read is left out for the same reason.
+    let (more, last) = call.read_non_blocking(woken).await?.into_parts();
+    entries.extend(more);
+    meta.index = meta.index.max(woken_index);
+    meta.filtered_by_acls |= last.filtered_by_acls;
+    Ok((entries, meta))
 }
 
 /// `/v1/connect/intentions/match?by=source|destination&name=NAME…`
