@@ -202,17 +202,30 @@ fn unexport_removes_consumers_unless_another_export_covers_them() {
 }
 
 #[test]
-fn unexport_of_a_full_name_does_not_report_success() {
-    let services = json!([{"Name": "web", "Namespace": "shop", "Consumers": [{"Peer": "a"}]}]);
+fn unexport_of_a_full_name_fails_only_if_that_service_stays_exported() {
+    let export = |namespace: &str, name: &str, peer: &str| json!({"Name": name, "Namespace": namespace, "Consumers": [{"Peer": peer}]});
+    let services = [export("shop", "web", "a"), export("lab", "*", "a"), export("*", "*", "all")];
     let entries = json!([{"Kind": "exported-services", "Name": "default", "Services": services}]);
-    for (name, exit) in [("shop/web", 1), ("other/web", 0)] {
+    for (name, peer, exit) in [
+        ("shop/web", "a", 1),
+        ("default/Shop/WEB", "a", 1),
+        ("lab/db", "a", 1),
+        ("other/web", "all", 1),
+        ("shop/web", "b", 0),
+        ("shop/db", "a", 0),
+        ("other/web", "a", 0),
+    ] {
         let server = MockServer::start(vec![MockResponse::get(
             "/v1/config/exported-services",
             entries.clone(),
         )]);
-        let line = ["services", "unexport", "-consumer-peers=a", "-name", name];
+        let line = ["services", "unexport", "-consumer-peers", peer, "-name", name];
         let outcome = CliRunner::against(&server).consul(&line);
-        assert_eq!((outcome.exit, outcome.stderr.contains("-namespace")), (exit, exit == 1));
+        assert_eq!(outcome.exit, exit, "{name} to {peer}: {outcome:?}");
+        assert!(
+            outcome.stderr.contains(if peer == "all" { "\"*\"" } else { "-namespace" }),
+            "{outcome:?}"
+        );
     }
 }
 

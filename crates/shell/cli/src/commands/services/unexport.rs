@@ -77,49 +77,46 @@ impl Subcommand for Unexport {
                  if the service is in another partition, add -partition",
             )
         })?;
-        let is_in_namespace =
-            |service: &ExportedService| service.namespace.eq_ignore_ascii_case(&namespace);
-        let is_target = |service: &ExportedService| {
-            is_in_namespace(service) && service.name.matches_ascii(&self.name)
-        };
         let mut entry = stored.clone();
-        for service in entry.services.iter_mut().filter(|service| is_target(service)) {
+        for service in entry.services.iter_mut().filter(|it| is_named(it, &namespace, &self.name)) {
             service.consumers.retain(|it| !includes(&consumers, &it.peer, &it.partition));
         }
         entry.services.retain(|service| !service.consumers.is_empty());
 
-        let covers = |service: &&ExportedService| {
-            is_target(service)
-                || service.name.is_wildcard()
-                    && (is_in_namespace(service) || &*service.namespace == ALL_NAMESPACES)
-        };
-        for service in entry.services.iter().filter(covers) {
-            require_no_export(&client, service, &consumers).await?;
+        if let Some(export) =
+            find_export(&client, &entry, &namespace, &self.name, &consumers).await?
+        {
+            return Err(Failure::new(format!(
+                "Nothing was changed, because {export} would still apply; replace it in the \
+                 exported-services entry with `consul config write`"
+            )));
         }
         let names: Vec<String> = consumers.iter().map(describe).collect();
         let subject = format!("service {} to {}", quote(&self.name), names.join(", "));
         if entry == *stored {
             // A service's own name may contain a slash, so `-name` cannot be a full name.
-            let meant = self.name.rsplit('/').nth(1).unwrap_or_default();
-            let may_be_meant = |service: &ExportedService| {
-                service.namespace.eq_ignore_ascii_case(meant)
-                    || &*service.namespace == ALL_NAMESPACES
-            };
-            if !meant.is_empty() && stored.services.iter().any(may_be_meant) {
-                return Err(Failure::new(format!("Nothing was changed: {LITERAL_NAME}")));
+            let mut parts = self.name.rsplit('/');
+            if let (Some(name), Some(namespace)) = (parts.next(), parts.next())
+                && let Some(export) =
+                    find_export(&client, stored, namespace, name, &consumers).await?
+            {
+                return Err(Failure::new(format!(
+                    "Nothing was changed, and {export} still applies: {LITERAL_NAME}"
+                )));
             }
-            return Ok(Report::line(format!(
-                "Nothing was changed: there is no export of {subject}"
-            )));
+            let report =
+                Report::line(format!("Nothing was changed: there is no export of {subject}"));
+            return Ok(report.warnings(self.name.contains('/').then_some(LITERAL_NAME).into_iter()));
         }
         // Write an empty entry instead of deleting it, which would activate any v2 resources.
         let context = "Error writing config entry";
         let request = client.put("/v1/config").query("cas", stored.modify_index.to_string());
         let request = request.json(&json!(ConfigEntry::ExportedServices(entry)));
-        if !request.fetch::<bool>().await.context(context)? {
+        let response = request.send_ok().await.context(context)?;
+        if !response.json::<bool>().context(context)? {
             return Err(Failure::new("Config entry was changed during update. Please try again"));
         }
-        Ok(Report::line(format!("Stopped exporting {subject}")))
+        Ok(Report::line(format!("Stopped exporting {subject}")).warnings(response.warnings()))
     }
 }
 
@@ -142,12 +139,37 @@ fn describe(consumer: &Consumer) -> String {
     }
 }
 
-/// Fails if `service`, which remains in the entry, reaches one of the `withdrawn` consumers.
-async fn require_no_export(
+fn is_named(service: &ExportedService, namespace: &str, name: &str) -> bool {
+    service.namespace.eq_ignore_ascii_case(namespace) && service.name.matches_ascii(name)
+}
+
+/// Describes an export in `entry` by which a service reaches one of the `withdrawn` consumers.
+async fn find_export(
+    client: &Client,
+    entry: &ExportedServices,
+    namespace: &str,
+    name: &str,
+    withdrawn: &[Consumer],
+) -> Result<Option<String>, Failure> {
+    let covers = |service: &&ExportedService| {
+        is_named(service, namespace, name)
+            || is_named(service, namespace, "*")
+            || is_named(service, ALL_NAMESPACES, "*")
+    };
+    for service in entry.services.iter().filter(covers) {
+        if let Some(route) = find_route(client, service, withdrawn).await? {
+            return Ok(Some(format!("the export of {} to {route}", quote(&service.name))));
+        }
+    }
+    Ok(None)
+}
+
+/// Describes a consumer of `service` that is, or contains, one of the `withdrawn` consumers.
+async fn find_route(
     client: &Client,
     service: &ExportedService,
     withdrawn: &[Consumer],
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     for consumer in &service.consumers {
         let route = if consumer.sameness_group.is_empty() {
             let mut peers = vec![consumer.peer.clone()];
@@ -165,13 +187,9 @@ async fn require_no_export(
                 .any(|it| includes(withdrawn, &it.peer, &it.partition))
                 .then(|| format!("sameness group {}", quote(&consumer.sameness_group)))
         };
-        if let Some(route) = route {
-            return Err(Failure::new(format!(
-                "Nothing was changed, because the export of {} to {route} would still apply; \
-                 replace it in the exported-services entry with `consul config write`",
-                quote(&service.name)
-            )));
+        if route.is_some() {
+            return Ok(route);
         }
     }
-    Ok(())
+    Ok(None)
 }
