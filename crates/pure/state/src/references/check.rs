@@ -441,13 +441,25 @@ impl<'r, 's> Checker<'r, 's> {
             (MissingKind::Service, format!("no service {shown} is registered"))
         } else {
             let peer = quoted(&scope.peer);
-            (MissingKind::Import, format!("no service {shown} is imported from {peer}"))
+            let hint = self.literal_name_hint(scope, service).unwrap_or_default();
+            (MissingKind::Import, format!("no service {shown} is imported from {peer}{hint}"))
         };
         let all = query::ServiceList { scope: scope.clone(), namespace: namespace.clone() };
         Err(self.absent(kind, problem, name, |reader| {
             let names = all.names(reader).into_iter().map(Str::from);
             names.filter(|name| &**name != CONSUL_SERVICE_NAME).collect()
         }))
+    }
+
+    /// Names the imported service `a/b` that may be meant by `b` in the namespace `a`.
+    fn literal_name_hint(&self, scope: &Scope, service: &QualifiedName) -> Option<String> {
+        let name = format!("{}/{}", service.namespace, service.name);
+        let literal = QualifiedName { namespace: DEFAULT.into(), name: name.as_str().into() };
+        let is_readable =
+            |acl: &Authorizer| acl.can_read_service(scope, &literal.namespace, &literal.name);
+        (is_allowed(self.reader, is_readable) && is_defined(self.reader, scope, &literal)).then(|| {
+            format!(", but one whose own name has the slash is; write {} as the name, without a namespace", quoted(&name))
+        })
     }
 
     fn subset(&mut self, tenancy: &Tenancy, service: &str, subset: &Str) -> Result<(), Stop> {

@@ -13,6 +13,7 @@ mod readiness;
 mod redirect_traffic;
 mod reload;
 mod run;
+mod slashed_name;
 
 pub(crate) use ca_get_config::CaGetConfig;
 pub(crate) use ca_set_config::CaSetConfig;

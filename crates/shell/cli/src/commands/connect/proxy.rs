@@ -15,16 +15,16 @@ use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 
 use mesh::builtin::{API_GATEWAY, INGRESS_GATEWAY};
-use model::Tenancy;
+use model::{FullName, Tenancy};
 use proxy_session::{ProxySource, Registration, SessionError, Supervisor, Transport, Worker};
 
 use self::from_flags::{FlagConfig, parse_upstream};
 use self::serving::Serving;
 
 use super::gateway::{GatewayFlags, GatewayKind, GatewayName};
-use super::lookup;
+use super::{lookup, slashed_name};
 use crate::client::flags::{ClientFlags, FlagGroups};
-use crate::client::tenancy;
+use crate::client::{Client, tenancy};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
@@ -217,12 +217,17 @@ impl Subcommand for Proxy {
             (_, "", id, "") => ProxySource::Registered(id.to_owned()),
             (_, _, "", "") => {
                 let mut tenancy = tenancy(&self.http, call.environment);
-                if let Ok(client) = call.try_client(&self.http) {
-                    let inferred = lookup::token_tenancy(&client, &self.service, &tenancy);
+                let client = call.try_client(&self.http).ok();
+                if let Some(client) = &client {
+                    let inferred = lookup::token_tenancy(client, &self.service, &tenancy);
                     let inferred = Box::pin(inferred).await;
                     tenancy = inferred.unwrap_or(tenancy);
                 }
-                ProxySource::Flags(self.flag_config(tenancy)?.into_sidecar())
+                let config = self.flag_config(tenancy)?;
+                if let Some(client) = &client {
+                    Box::pin(warn_of_slashed_names(&config, client, call)).await;
+                }
+                ProxySource::Flags(config.into_sidecar())
             }
             _ => {
                 let text = "Only one of -sidecar-for, -proxy-id and -service can be given";
@@ -255,6 +260,16 @@ impl Subcommand for Proxy {
         // An error of this process's own worker must not end a process that has replaced it.
         tokio::try_join!(async { Ok(serving.await) }, supervising)?.0?;
         Ok(Report::silent())
+    }
+}
+
+async fn warn_of_slashed_names(config: &FlagConfig, client: &Client, call: &Invocation<'_>) {
+    let home = &config.tenancy.namespace;
+    for upstream in config.upstreams.iter().filter(|it| it.tenancy.namespace != *home) {
+        let name = FullName::new(&upstream.peer, &upstream.tenancy, &upstream.name);
+        if let Some(warning) = slashed_name::warning(client, name, home).await {
+            call.environment.console.warn_once(&warning);
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use troubleshoot::report::{Code, Finding, Status};
 
 use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
 use crate::client::Client;
-use crate::commands::connect::readiness;
+use crate::commands::connect::{readiness, slashed_name};
 use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 
@@ -72,6 +72,10 @@ pub(super) async fn diagnose(
             let findings = trace(client, source, upstream, deadline).await;
             if findings.iter().any(Finding::is_broken) {
                 failing.push(upstream);
+                let warning = slashed_name::warning(client, upstream.full_name(), &namespace).await;
+                if let Some(summary) = warning {
+                    outcome.finding(Finding::new(Code::ReferenceImport, summary));
+                }
             }
             for finding in findings {
                 // Skip duplicates, because each upstream's trace repeats the findings about the

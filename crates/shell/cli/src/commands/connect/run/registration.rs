@@ -76,7 +76,8 @@ impl Upstream {
         let is_default = self.local_bind_address == LOOPBACK;
         let listen = if is_default { self.local_bind_port.to_string() } else { self.address() };
         let text = format!("{}:{listen}", self.destination());
-        Self::parse(&text).is_ok().then_some(text)
+        // A slash in the service's own name would be read as the end of a namespace.
+        (!self.destination_name.contains('/') && Self::parse(&text).is_ok()).then_some(text)
     }
 
     pub(super) fn is_service(&self) -> bool {
