@@ -114,22 +114,11 @@ fn service_and_node_names_are_stored_verbatim() {
         let body = json!({ "Node": name }).to_string();
         agent.request_json("PUT", "/v1/catalog/deregister", &body).unwrap();
         let escaped = percent_encode(name);
-        if is_printable(name) {
-            agent
-                .request_json("PUT", &format!("/v1/agent/service/deregister/{escaped}"), "")
-                .unwrap();
-            agent
-                .request_json("PUT", &format!("/v1/agent/check/deregister/{escaped}"), "")
-                .unwrap();
-            delete(format!("/v1/config/service-defaults/{escaped}")).unwrap();
-        } else {
-            subject.expect_rejection(
-                400,
-                "PUT",
-                &format!("/v1/agent/service/deregister/{escaped}"),
-                "",
-            );
+        for kind in ["service", "check"] {
+            let path = format!("/v1/agent/{kind}/deregister/{escaped}");
+            agent.request_json("PUT", &path, "").unwrap();
         }
+        delete(format!("/v1/config/service-defaults/{escaped}")).unwrap();
     }
     assert!(subject.agent.request_json("GET", "/v1/status/leader", "").is_ok());
     subject.assert_serves_other_clients();
@@ -229,10 +218,6 @@ fn files_outside_data_dir(dir: &Path, data: &Path) -> Vec<String> {
         "service and check file counts"
     );
     outside
-}
-
-fn is_printable(name: &str) -> bool {
-    !name.chars().any(|c| c.is_control() || c == '\u{202e}')
 }
 
 fn percent_encode(name: &str) -> String {

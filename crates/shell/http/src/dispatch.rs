@@ -10,6 +10,7 @@ mod csrf;
 mod large_body;
 pub(crate) mod logged_path;
 pub(crate) mod rate_limit;
+mod unprintable;
 
 use std::{pin::Pin, sync::Arc, time::Instant};
 
@@ -39,7 +40,11 @@ use crate::{
     },
     response::reply::Reply,
     routes::{ROUTE_TABLE, debug, root::UI_DISABLED},
-    uri::{path, percent::decode_unreserved, query::Params},
+    uri::{
+        path::{self, PathError},
+        percent::{decode_path, decode_unreserved},
+        query::Params,
+    },
     web,
 };
 
@@ -167,7 +172,29 @@ impl HttpApi {
         B::Error: std::fmt::Display,
     {
         self.check_rate_limit(endpoint, &parts.method, path_suffix)?;
-        let path_suffix = path::decode_suffix(path_suffix)?;
+        match path::decode_suffix(path_suffix) {
+            Ok(decoded) => self.start_call(endpoint, decoded, redirect_to, parts, body),
+            Err(PathError::Unprintable) if unprintable::is_accepted(endpoint, &parts.method) => {
+                let decoded = decode_path(path_suffix).map_err(PathError::from)?;
+                let handler = self.start_call(endpoint, decoded, redirect_to, parts, body)?;
+                Ok(unprintable::reject_if_absent(endpoint, handler))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn start_call<B>(
+        &self,
+        endpoint: &'static Endpoint,
+        path_suffix: String,
+        redirect_to: Option<String>,
+        parts: Parts,
+        body: B,
+    ) -> Result<HandlerFuture, HttpError>
+    where
+        B: Body<Data = Bytes> + Unpin + Send + 'static,
+        B::Error: std::fmt::Display,
+    {
         let params = Params::parse(parts.uri.query().unwrap_or_default())?;
         let aliases = &self.agent().startup_config().datacenter_aliases;
         let params = datacenter_alias::resolve(params, endpoint.path, aliases)?;

@@ -84,7 +84,13 @@ async fn fetch_peering(client: &Client, name: &str) -> Result<Option<Response>, 
     client.get(&api_path(name)).send_optional().await
 }
 
+/// Returns the path of a peering. Names ignore case, which tells two of them from other endpoints.
 fn api_path(name: &str) -> String {
+    let name = match name {
+        "token" => "Token",
+        "establish" => "Establish",
+        name => name,
+    };
     format!("/v1/peering/{name}")
 }
 

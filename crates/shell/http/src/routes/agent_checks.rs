@@ -15,6 +15,7 @@ use crate::{
     request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
     response::reply::Reply,
     routes::agent_services::listing_key,
+    uri::path::require_addressable,
 };
 
 /// `GET /v1/agent/checks`
@@ -50,6 +51,12 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     }
     let agent = call.api.agent();
     agent.registration_acl().authorize_new_check(&call.caller, &definition)?;
+    let id: &str = if definition.id.is_empty() { &definition.name } else { &definition.id };
+    if let Err(error) = require_addressable(id)
+        && agent.local().find_check(&definition.namespace, id).is_none()
+    {
+        return Err(error.into());
+    }
     call.prepare_registration(&definition.namespace).await?;
     agent.local().register_check(definition, Source::Api).await?;
     call.flush_local().await;

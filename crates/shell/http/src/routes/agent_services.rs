@@ -22,6 +22,7 @@ use crate::{
         agent::{maintenance_mode, parse_enable},
         config::references,
     },
+    uri::path::require_addressable,
 };
 
 /// Default wait time of a blocking query with `?hash=`.
@@ -101,6 +102,12 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     };
     call.api.agent().registration_acl().authorize_service(&call.caller, &definition).await?;
     let referenced = upstream_references(&definition);
+    let id: &str = if definition.id.is_empty() { &definition.name } else { &definition.id };
+    if let Err(error) = require_addressable(id)
+        && call.api.agent().local().service(&definition.namespace, id).is_none()
+    {
+        return Err(error.into());
+    }
     call.prepare_registration(&definition.namespace).await?;
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;

@@ -21,6 +21,7 @@ use crate::{
     filter::fields::SERVICE_DEFAULTS,
     request::{body, scope::ScopeResolver, subject, tenancy::BodyTenancy},
     response::reply::Reply,
+    uri::path::{self, PathError},
 };
 
 const DECODE_FAILED: &str = "Request decoding failed: ";
@@ -44,6 +45,11 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
             entry_tenancy.namespace(),
         )])?
     };
+    if let Err(error) = path::require_addressable(entry.name())
+        && is_absent(&call, &tenancy, entry.kind(), entry.name()).await
+    {
+        return Err(error.into());
+    }
     let partition = tenancy.partition.clone();
     let path_check = PathCheck::of_entry(&entry);
     let newer_consumers = references::newer_consumers(&call, &partition, entry.kind()).await;
@@ -87,6 +93,14 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     }
     warnings.extend(value.as_object().and_then(syntax::whitespace::first_warning));
     Ok(warnings.iter().fold(call.json(&true)?, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Returns `false` after an error too, because a token may write a gateway's entry that it cannot
+/// read.
+async fn is_absent(call: &Call, tenancy: &Tenancy, kind: &str, name: &Str) -> bool {
+    let query =
+        query::ConfigEntryGet { tenancy: tenancy.clone(), kind: kind.into(), name: name.clone() };
+    Box::pin(call.read_non_blocking(&query)).await.is_ok_and(|it| it.result.value().is_none())
 }
 
 /// Returns Consul's error for a config entry kind that clients cannot write.
@@ -192,6 +206,9 @@ async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let cas = call.number_param("cas")?;
     let tenancy = tenancy_for_kind(call, &kind)?;
+    if path::has_unprintable(&name) && is_absent(call, &tenancy, &kind, &name).await {
+        return Err(PathError::Unprintable.into());
+    }
     let route_check = RouteCheck::begin(call, &tenancy, &kind, &name).await;
     let partition = tenancy.partition.clone();
     let path_check = PathCheck::of_kind(&kind);

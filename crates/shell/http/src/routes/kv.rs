@@ -5,8 +5,14 @@ use model::{KvEntry, Str, Tenancy};
 use state::{Command, query};
 
 use crate::{
-    call::Call, error::HttpError, request::body::ReceivedBody, response::reply::Reply,
-    uri::percent::encode_query,
+    call::Call,
+    error::HttpError,
+    request::body::ReceivedBody,
+    response::reply::Reply,
+    uri::{
+        path::{self, PathError},
+        percent::encode_query,
+    },
 };
 
 const LIMIT_SETTING: &str = "kv_max_value_size";
@@ -15,8 +21,9 @@ const PEER_IGNORED: &str =
 
 /// `/v1/kv/KEY`: handles a request for a single key or a key prefix.
 pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
+    // Earlier releases stored keys such as `a//b`, which must stay reachable.
     if let Some(canonical_path) = &call.redirect_to
-        && !has_non_canonical_key(&call).await?
+        && !is_stored(&call).await?
     {
         return Ok(Reply::redirect(canonical_path));
     }
@@ -30,9 +37,8 @@ pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
     Ok(if names_peer { reply.with_warning(PEER_IGNORED) } else { reply })
 }
 
-/// Returns `true` if data exists under a non-canonical path such as `a//b`. Earlier releases stored
-/// such keys, and they must stay reachable.
-async fn has_non_canonical_key(call: &Call) -> Result<bool, HttpError> {
+/// Returns `true` if data exists under the path exactly as it is written.
+async fn is_stored(call: &Call) -> Result<bool, HttpError> {
     let (tenancy, raw_key) = (call.tenancy()?, Str::from(&*call.path_suffix));
     let is_stored = if call.params.has("recurse") || call.params.has("keys") {
         let read = call.read_non_blocking(&query::KvList { tenancy, prefix: raw_key }).await;
@@ -41,8 +47,7 @@ async fn has_non_canonical_key(call: &Call) -> Result<bool, HttpError> {
         let read = call.read_non_blocking(&query::KvGet { tenancy, key: raw_key }).await;
         read.map(|read| read.result.value().is_some())
     };
-    // If permission is denied, return `true` to skip the redirect, so that the handler reports the
-    // permission error.
+    // If permission is denied, return `true`, so that the handler reports the permission error.
     match is_stored {
         Err(failure) if failure.status == StatusCode::FORBIDDEN => Ok(true),
         is_stored => is_stored,
@@ -129,6 +134,9 @@ async fn put(call: Call) -> Result<Reply, HttpError> {
 async fn delete(call: &Call) -> Result<Reply, HttpError> {
     reject_conflicting_params(call, &["recurse", "cas"])?;
     call.require_datacenter()?;
+    if path::has_unprintable(&call.path_suffix) && !Box::pin(is_stored(call)).await? {
+        return Err(PathError::Unprintable.into());
+    }
     let recurse = call.params.has("recurse");
     let key = if recurse { call.path_suffix.as_str().into() } else { required_key(call)? };
     let cas = call.number_param("cas")?;

@@ -2,6 +2,9 @@
 
 use crate::uri::percent::{EscapeError, decode_path};
 
+/// Maximum length of an escaped name in a path, in bytes. A whole URL has at most 65,534.
+const MAX_NAME_BYTES: usize = 65_000;
+
 /// An invalid request path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathError {
@@ -11,6 +14,9 @@ pub(crate) enum PathError {
     /// A control or other non-printable character.
     #[error("the path contains a non-printable character")]
     Unprintable,
+    /// The name of a new object, which no request could then read or delete.
+    #[error("the name or ID exceeds {MAX_NAME_BYTES} bytes when escaped for a URL; shorten it")]
+    NameTooLong,
 }
 
 /// Returns the redirect target if `raw` has empty, `.` or `..` segments. Escaped forms such as
@@ -52,7 +58,21 @@ pub(crate) fn decode_suffix(raw: &str) -> Result<String, PathError> {
         return Ok(raw.to_owned());
     }
     let decoded = decode_path(raw)?;
-    if decoded.chars().all(is_printable) { Ok(decoded) } else { Err(PathError::Unprintable) }
+    if has_unprintable(&decoded) { Err(PathError::Unprintable) } else { Ok(decoded) }
+}
+
+pub(crate) fn has_unprintable(decoded: &str) -> bool {
+    !decoded.chars().all(is_printable)
+}
+
+/// Checks the name of a new object that is created by a request body, and deleted by a path. An
+/// existing one must stay writable, because a write may be the only way to end what it grants.
+pub(crate) fn require_addressable(name: &str) -> Result<(), PathError> {
+    let escaped_len =
+        |byte: u8| if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) { 1 } else { 3 };
+    let fits = name.len() <= MAX_NAME_BYTES / 3
+        || name.bytes().map(escaped_len).sum::<usize>() <= MAX_NAME_BYTES;
+    if fits { Ok(()) } else { Err(PathError::NameTooLong) }
 }
 
 /// Returns `true` for characters allowed in a path: letters, marks, digits, punctuation, symbols
@@ -109,6 +129,14 @@ mod tests {
             assert_eq!(decode_suffix(bad), Err(PathError::Unprintable), "{bad}");
         }
         assert!(matches!(decode_suffix("%ff"), Err(PathError::Escape(_))));
+    }
+
+    #[test]
+    fn length_of_a_name_counts_its_escapes() {
+        for (text, count) in [("a", 65_000), ("ü", 10_833)] {
+            assert_eq!(require_addressable(&text.repeat(count)), Ok(()));
+            assert_eq!(require_addressable(&text.repeat(count + 1)), Err(PathError::NameTooLong));
+        }
     }
 
     proptest! {

@@ -40,7 +40,7 @@ impl Subcommand for Delete {
         // not reading.
         let may_exist = !matches!(fetch_peering(&client, name).await, Ok(None));
         let response = client
-            .delete(&format!("/v1/peering/{name}"))
+            .delete(&super::api_path(name))
             .send_ok()
             .await
             .context(&format!("Error deleting peering for {name}"))?;
