@@ -1,6 +1,9 @@
 //! A host's ACL tokens: their rotation, their confinement, and the host ID in their certificates.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::mpsc;
 
 use product_tests::diagnosis::DOCTOR;
 use product_tests::hosts::{self, Host};
@@ -136,5 +139,59 @@ fn stopped_sidecar_keeps_its_token_until_it_is_started_or_deregistered() {
         host.start("consul connect install web").wait_ready();
         assert_eq!(rotation.wait().code, Some(0), "{}", rotation.output().text());
         assert_eq!(old_status(), 403);
+    });
+}
+
+#[test]
+fn saved_tokens_go_only_to_the_agents_own_port() {
+    hosts::test(|network| {
+        let [server, client] = network.hosts(["server", "client"]);
+        client.join(&server.init("-service web").join_tokens()[0]);
+        client.start("consul connect install web").wait_ready();
+        // Stands in for a tunnel of the agent's user, and rejects every request.
+        let tunnel = client.inside(|| TcpListener::bind("127.0.0.1:8555")).unwrap();
+        let (sender, heads) = mpsc::sync_channel(256);
+        std::thread::spawn(move || {
+            for mut stream in tunnel.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: String = lines.take_while(|line| !line.is_empty()).collect();
+                sender.send(head).unwrap();
+                let reply = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 17\r\n\r\nPermission denied";
+                drop(stream.write_all(reply.as_bytes()));
+            }
+        });
+        let run = |line: &str| {
+            let output = client.run(&format!("CONSUL_HTTP_ADDR=127.0.0.1:8555 consul {line}"));
+            let has_token = |head: &String| head.to_lowercase().contains("x-consul-token");
+            (output.text(), heads.try_iter().filter(has_token).count())
+        };
+        for line in ["connect install web", "connect run web", "connect uninstall web"] {
+            let (text, sent) = run(line);
+            assert_eq!(sent, 0, "{line}");
+            assert!(text.contains("add -token-file"), "{line}: {text}");
+        }
+        for line in [
+            "leave",
+            "doctor",
+            "maint -enable",
+            "peering doctor",
+            "troubleshoot call web db",
+            "troubleshoot changes",
+            "troubleshoot traffic",
+            "cluster leave -dry-run",
+        ] {
+            assert_eq!(run(line).1, 0, "{line}");
+        }
+        assert_ne!(run("connect run web -token-file .config/consul/tokens/service-web.token").1, 0);
+
+        // This spelling of the agent's address counts as another one, and gets a token of its own.
+        let operator = server.ok("cat .config/consul/tokens/management.token");
+        let other = "-http-addr 127.1:8500";
+        let run = format!("consul connect run job {other} -token {}", operator.trim());
+        client.start(&run).wait_ready();
+        assert!(!client.ok(&run).contains("done "));
+        client.ok("test -e .config/consul/tokens/at-*/service-job.token");
+        client.ok(&format!("consul connect uninstall job {other}"));
+        client.fails("test -e .config/consul/tokens/at-*/service-job.token");
     });
 }

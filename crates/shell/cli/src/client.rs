@@ -9,10 +9,10 @@
 //! contain a token or password.
 
 mod address;
-pub(crate) mod as_agent;
 mod dial;
 mod encode;
 mod error;
+mod flag_values;
 pub(crate) mod flags;
 mod options;
 mod request;

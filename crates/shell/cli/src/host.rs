@@ -27,6 +27,8 @@ pub(crate) use join_token::JoinTokenSource;
 pub(crate) use layout::Host;
 pub(crate) use processes::Processes;
 pub(crate) use registrations::Registrations;
-pub(crate) use saved_tokens::{SavedTokens, is_agent_at, wall_clock};
+pub(crate) use saved_tokens::{
+    SavedTokens, agent_users, is_agent_at, is_set_up_agent_at, wall_clock,
+};
 pub(crate) use sidecar::InstalledSidecar;
 pub(crate) use systemd::{check_agent_unit, has_packaged_units};

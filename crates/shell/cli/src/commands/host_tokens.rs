@@ -1,14 +1,33 @@
 //! Selects a token of this host for a command that addresses the host's own agent.
+//!
+//! Every method checks the port as well as its owner, because the agent's user may also run a
+//! tunnel or a sidecar that leads to another host.
 
 use model::Secret;
 use model::catalog::SIDECAR_SUFFIX;
-use model::join::GATEWAY_SERVICE;
+use model::join::{GATEWAY_SERVICE, TokenPurpose};
+use model::tenancy::DEFAULT;
 
 use super::cluster::inspection::addresses_agent_port;
-use crate::client::as_agent::is_selected;
 use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
-use crate::host::{Host, InstalledSidecar, is_agent_at};
+use crate::host::record::Record;
+use crate::host::{
+    Host, InstalledSidecar, SavedTokens, agent_users, is_agent_at, is_set_up_agent_at,
+};
+use crate::report::Failure;
+
+/// Returns `true` if `saved`, as `[NAMESPACE/]SERVICE`, matches all that the user has named.
+fn is_selected(saved: &str, name: Option<&str>, namespace: Option<&str>) -> bool {
+    let (saved_namespace, service) = saved.split_once('/').unwrap_or((DEFAULT, saved));
+    let Some(name) = name else {
+        return namespace.is_none_or(|it| it == "*" || it == saved_namespace);
+    };
+    let mut parts = name.rsplit('/');
+    !name.starts_with("peer:")
+        && parts.next() == Some(service)
+        && parts.next().or(namespace).unwrap_or(DEFAULT) == saved_namespace
+}
 
 impl ClientFlags {
     /// Returns these flags with a token of this host: its agent token, or else a service's token
@@ -19,10 +38,49 @@ impl ClientFlags {
 
     /// Returns these flags with this host's agent token.
     pub(crate) fn as_node(&self, environment: &Environment) -> Option<Self> {
-        if !addresses_agent_port(self, environment) {
-            return None;
-        }
         Host::layouts(environment).iter().find_map(|host| self.as_agent(host, environment).ok()?)
+    }
+
+    /// Returns these flags with the agent token of `host`. Returns `None` unless `cluster init` or
+    /// `join` set up the host, and the flags address its running agent.
+    pub(crate) fn as_agent(
+        &self,
+        host: &Host,
+        environment: &Environment,
+    ) -> Result<Option<Self>, Failure> {
+        let is_agent = self.socket_address(environment).is_some_and(|it| is_agent_at(host, it));
+        if !is_agent || !addresses_agent_port(self, environment) {
+            return Ok(None);
+        }
+        let token = Record::load(host)?.and_then(|record| record.acl_token(&TokenPurpose::Agent));
+        Ok(token.map(|token| self.with_token(&token)))
+    }
+
+    /// Returns `true` if the commands that manage a sidecar may send its saved tokens. Without a
+    /// set-up, a host has no agent of its own, and those commands have created the tokens.
+    pub(crate) fn may_send_service_tokens(&self, environment: &Environment) -> bool {
+        agent_users(environment).is_empty()
+            || self
+                .socket_address(environment)
+                .is_some_and(|it| is_set_up_agent_at(environment, it))
+                && addresses_agent_port(self, environment)
+    }
+
+    /// Returns these flags with the saved token of the service `name`, or else of any service in
+    /// the namespace that the flags select. A partition in `name` is left to the agent to check.
+    pub(crate) fn as_service(&self, environment: &Environment, name: Option<&str>) -> Option<Self> {
+        let selected = self.named_namespace(environment);
+        self.with_saved_service(environment, &|saved| is_selected(saved, name, selected.as_deref()))
+    }
+
+    fn with_saved_service(
+        &self,
+        environment: &Environment,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Option<Self> {
+        let saved = SavedTokens::locate(environment).ok()?;
+        let token = saved.any_service(self.socket_address(environment)?, environment, is_wanted)?;
+        addresses_agent_port(self, environment).then(|| self.with_token(&token))
     }
 
     /// Returns these flags with this host's token for the service, sidecar or gateway `id`. The
@@ -56,5 +114,20 @@ impl ClientFlags {
         {
             *self = flags;
         }
+    }
+}
+
+#[test]
+fn saved_token_of_a_namesake_in_another_namespace_is_not_selected() {
+    for (name, namespace, expected) in [
+        (Some("web"), None, [true, false]),
+        (Some("web"), Some("billing"), [false, true]),
+        (Some("finance/billing/web"), Some(DEFAULT), [false, true]),
+        (Some("peer:east/billing/web"), None, [false, false]),
+        (None, Some("billing"), [false, true]),
+        (None, None, [true, true]),
+    ] {
+        let found = ["web", "billing/web"].map(|saved| is_selected(saved, name, namespace));
+        assert_eq!(found, expected, "{name:?} in {namespace:?}");
     }
 }

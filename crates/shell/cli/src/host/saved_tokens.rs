@@ -1,6 +1,7 @@
 //! The ACL tokens that the set-up saves for the invoking user.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -57,13 +58,22 @@ pub(crate) fn is_agent_at(host: &Host, address: SocketAddr) -> bool {
     LocalAgent { address, uid: host.agent_uid, expires: None }.is_at(address)
 }
 
+/// Like [`is_agent_at`], for any set-up of this host. The owner of this user's set-up counts too,
+/// because root in a container shares the home directory of the agent's user.
+pub(crate) fn is_set_up_agent_at(environment: &Environment, address: SocketAddr) -> bool {
+    let own = Host::detect(environment, true).ok();
+    let owner = own.and_then(|host| Some(host.config.path().metadata().ok()?.uid()));
+    let mut users = agent_users(environment).into_iter().chain(owner);
+    users.any(|uid| LocalAgent { address, uid, expires: None }.is_at(address))
+}
+
 pub(crate) fn wall_clock() -> Timestamp {
     let nanos = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
     Timestamp(i64::try_from(nanos).unwrap_or(i64::MAX))
 }
 
 /// Returns the IDs of the users for which the set-up has configured an agent on this host.
-pub(super) fn agent_users(environment: &Environment) -> Vec<u32> {
+pub(crate) fn agent_users(environment: &Environment) -> Vec<u32> {
     let has_secrets = |config: &Path| config.join("cluster-secrets.hcl").try_exists();
     // If this user may not read the packaged directory, assume that the host is set up.
     let is_packaged =
@@ -92,6 +102,13 @@ impl SavedTokens {
             None => xdg_directory(environment, "XDG_CONFIG_HOME", ".config")?,
         };
         Ok(Self { directory: parent.subdirectory("tokens") })
+    }
+
+    /// Returns the separate directory for the tokens that were created at `address`, which is not
+    /// this host's agent.
+    pub(crate) fn for_address(&self, address: &str) -> Self {
+        let name = format!("at-{}", utf8_percent_encode(address, ESCAPED));
+        Self { directory: self.directory.subdirectory(&name) }
     }
 
     pub(crate) fn path(&self) -> PathBuf {

@@ -13,7 +13,7 @@ use super::flags::{ServiceFlags, service_argument};
 use super::foreground::Foreground;
 use super::protocol::ProtocolChange;
 use super::registration::{Request, sidecar_id};
-use super::token::{Access, ServiceToken, with_token};
+use super::token::{Access, ServiceToken, may_send_installed_token, with_token};
 use crate::client::flags::ClientFlags;
 use crate::client::{self, flag_or_env};
 use crate::commands::connect::readiness;
@@ -185,6 +185,7 @@ impl Install {
         };
         if given.is_none() || join_token.is_some() {
             if let Some(token) = sidecar.token()?.filter(|_| join_token.is_none())
+                && may_send_installed_token(&sidecar, http, call.environment)?
                 && works(&token).await?
             {
                 return Ok(Credential::Found(Some(token)));
@@ -193,6 +194,7 @@ impl Install {
                 return Ok(found);
             }
             if let Some(token) = sidecar.manual_token()?
+                && http.may_send_service_tokens(call.environment)
                 && works(&token).await?
             {
                 return Ok(Credential::Found(Some(token)));

@@ -3,12 +3,14 @@
 use model::Secret;
 use model::join::split_service;
 use serde_json::{Value, json};
+use syntax::shell::quoted;
 use troubleshoot::commands::tenancy_flag;
 
 use super::local_node::LocalNode;
 use crate::client::flags::ClientFlags;
 use crate::client::{self, Client, ClientError, flag_or_env};
-use crate::host::SavedTokens;
+use crate::environment::Environment;
+use crate::host::{InstalledSidecar, SavedTokens};
 use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
@@ -70,6 +72,36 @@ pub(super) fn with_token(http: &ClientFlags, token: Option<&Secret<String>>) -> 
     ClientFlags { token, token_file: None, ignores_saved_token: true, ..http.clone() }
 }
 
+/// Returns `true` if `http` addresses this host's agent, or the one for which `sidecar` is installed.
+pub(super) fn may_send_installed_token(
+    sidecar: &InstalledSidecar,
+    http: &ClientFlags,
+    environment: &Environment,
+) -> Result<bool, Failure> {
+    let address = flag_or_env(&http.address, environment, "CONSUL_HTTP_ADDR");
+    Ok(http.may_send_service_tokens(environment)
+        || address.is_some() && sidecar.argument("http-addr")? == address)
+}
+
+/// Returns the tokens that were created at the address of `http`, unless that is this host's agent.
+pub(super) fn tokens_of_other_address(
+    tokens: &SavedTokens,
+    http: &ClientFlags,
+    environment: &Environment,
+) -> Option<SavedTokens> {
+    let address = flag_or_env(&http.address, environment, "CONSUL_HTTP_ADDR").unwrap_or_default();
+    (!http.may_send_service_tokens(environment)).then(|| tokens.for_address(&address))
+}
+
+/// Returns the error for a token in the file `path` that was not sent to another address.
+pub(super) fn withheld(path: &str) -> Failure {
+    Failure::new(format!(
+        "The saved token is sent only to the loopback HTTP port of this host's running agent, and \
+         nothing was changed; start the agent or correct -http-addr, or add -token-file {}",
+        quoted(path)
+    ))
+}
+
 impl ServiceToken {
     /// Chooses the sidecar's token: a given token of the service, or else the saved one, or else a
     /// new one. With `takes_join_token`, the remedy for a missing token is `-join-token`.
@@ -122,7 +154,14 @@ impl ServiceToken {
             _ => {}
         }
 
-        let tokens = SavedTokens::locate(call.environment)?;
+        let mut tokens = SavedTokens::locate(call.environment)?;
+        if let Some(other) = tokens_of_other_address(&tokens, http, call.environment) {
+            let has_own = access == Access::Operator || other.service(service)?.is_some();
+            if !has_own && tokens.service(service)?.is_some() {
+                return Err(withheld(&tokens.service_path(service).display().to_string()));
+            }
+            tokens = other;
+        }
         let path = tokens.service_path(service).display().to_string();
         let saved = select(None, Some(path.clone()));
         let step = format!("Save a token for {service} in {path}");

@@ -11,7 +11,9 @@ use troubleshoot::report::{Code, Finding};
 
 use super::flags::service_argument;
 use super::registration::sidecar_id;
-use super::token::{Access, with_token};
+use super::token::{
+    Access, may_send_installed_token, tokens_of_other_address, with_token, withheld,
+};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::goflag::FlagSet;
@@ -56,7 +58,14 @@ impl Subcommand for Uninstall {
         let mut outcome = self.output.start()?;
         let host = Host::detect(call.environment, self.foreground)?;
         let sidecar = InstalledSidecar::new(&host, &service);
-        let saved_tokens = SavedTokens::locate(call.environment)?;
+        let mut saved_tokens = SavedTokens::locate(call.environment)?;
+        let mut withheld_path = Some(saved_tokens.service_path(&service).display().to_string());
+        if let Some(other) = tokens_of_other_address(&saved_tokens, &self.http, call.environment)
+            && other.service(&service)?.is_some()
+        {
+            saved_tokens = other;
+            withheld_path = None;
+        }
         let as_agent = self.http.as_agent(&host, call.environment)?;
         let mut agent = as_agent.map(|flags| call.client(&flags)).transpose()?;
         outcome.field("Service", &*service);
@@ -79,8 +88,9 @@ impl Subcommand for Uninstall {
             host_token = token["SecretID"].as_str().map(|secret| Secret::new(secret.to_owned()));
         }
         let files = [sidecar.token()?, sidecar.manual_token()?, saved_tokens.service(&service)?];
+        let sendable = self.sendable(&files, &sidecar, withheld_path, call, &mut outcome)?;
         let mut valid: Vec<&Secret<String>> = Vec::new();
-        for token in host_token.iter().chain(files.iter().flatten()) {
+        for token in host_token.iter().chain(sendable) {
             let client = call.client(&with_token(&self.http, Some(token)))?;
             if !valid.contains(&token) && Access::of(&client, name).await? == Access::Service {
                 valid.push(token);
@@ -139,6 +149,37 @@ impl Subcommand for Uninstall {
             outcome.next(summary, "consul cluster remove -force -partition PARTITION NODE");
         }
         Ok(outcome.report())
+    }
+}
+
+impl Uninstall {
+    /// Selects the tokens that may go to the addressed agent, of the installed, the manual and the
+    /// saved one. `host_path` is the saved one's file, unless it was created at that address.
+    fn sendable<'t>(
+        &self,
+        files: &'t [Option<Secret<String>>; 3],
+        sidecar: &InstalledSidecar,
+        host_path: Option<String>,
+        call: &Invocation<'_>,
+        outcome: &mut Outcome,
+    ) -> Result<Vec<&'t Secret<String>>, Failure> {
+        let mut tokens = files.iter().flatten();
+        if self.http.may_send_service_tokens(call.environment) {
+            return Ok(tokens.collect());
+        }
+        let may_send = may_send_installed_token(sidecar, &self.http, call.environment)?;
+        let [installed, _, saved] = files;
+        let mut sendable = Vec::from_iter(installed.as_ref().filter(|_| may_send));
+        sendable.extend(saved.as_ref().filter(|_| host_path.is_none()));
+        if tokens.any(|token| !sendable.contains(&token)) {
+            if sendable.is_empty() && !self.http.gives_token(call.environment) {
+                let path = installed.as_ref().map(|_| sidecar.token_path()).or(host_path);
+                return Err(withheld(&path.unwrap_or_default()));
+            }
+            let summary = "a saved token stays valid, because the address is not this host's agent";
+            outcome.finding(Finding::new(Code::SetupTokenKept, summary));
+        }
+        Ok(sendable)
     }
 }
 
