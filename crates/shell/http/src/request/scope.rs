@@ -57,7 +57,7 @@ impl ScopeResolver<'_> {
         Self { token: self.token.map(|(identity, _)| (identity, subject())), ..self }
     }
 
-    /// Returns the agent's tenancy for a list, if the token supplies another partition in its place.
+    /// Returns the agent's tenancy for a list, if the token supplies another partition.
     pub(crate) fn replaced_tenancy(&self) -> Option<Tenancy> {
         self.token?;
         let completed = self.complete(self.requested);

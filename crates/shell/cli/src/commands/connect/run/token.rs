@@ -72,7 +72,7 @@ pub(super) fn with_token(http: &ClientFlags, token: Option<&Secret<String>>) -> 
     ClientFlags { token, token_file: None, ignores_saved_token: true, ..http.clone() }
 }
 
-/// Returns `true` if `http` addresses this host's agent, or the one for which `sidecar` is installed.
+/// Returns `true` if `http` addresses this host's agent, or the one that `sidecar` uses.
 pub(super) fn may_send_installed_token(
     sidecar: &InstalledSidecar,
     http: &ClientFlags,
