@@ -147,7 +147,7 @@ fn saved_tokens_go_only_to_the_agents_own_port() {
     hosts::test(|network| {
         let [server, client] = network.hosts(["server", "client"]);
         client.join(&server.init("-service web").join_tokens()[0]);
-        client.start("consul connect install web").wait_ready();
+        client.start("consul connect install web -upstream db:9100").wait_ready();
         // Stands in for a tunnel of the agent's user, and rejects every request.
         let tunnel = client.inside(|| TcpListener::bind("127.0.0.1:8555")).unwrap();
         let (sender, heads) = mpsc::sync_channel(256);
@@ -187,7 +187,8 @@ fn saved_tokens_go_only_to_the_agents_own_port() {
         // This spelling of the agent's address counts as another one, and gets a token of its own.
         let operator = server.ok("cat .config/consul/tokens/management.token");
         let other = "-http-addr 127.1:8500";
-        let run = format!("consul connect run job {other} -token {}", operator.trim());
+        let run =
+            format!("consul connect run job -upstream db:9101 {other} -token {}", operator.trim());
         client.start(&run).wait_ready();
         assert!(!client.ok(&run).contains("done "));
         client.ok("test -e .config/consul/tokens/at-*/service-job.token");
