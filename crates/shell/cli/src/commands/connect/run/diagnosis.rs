@@ -13,7 +13,7 @@ use troubleshoot::report::{Code, Finding, Status};
 
 use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
 use crate::client::Client;
-use crate::commands::connect::{readiness, slashed_name};
+use crate::commands::connect::readiness;
 use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 
@@ -72,10 +72,6 @@ pub(super) async fn diagnose(
             let findings = trace(client, source, upstream, deadline).await;
             if findings.iter().any(Finding::is_broken) {
                 failing.push(upstream);
-                let warning = slashed_name::warning(client, upstream.full_name(), &namespace).await;
-                if let Some(summary) = warning {
-                    outcome.finding(Finding::new(Code::ReferenceImport, summary));
-                }
             }
             for finding in findings {
                 // Skip duplicates, because each upstream's trace repeats the findings about the
@@ -150,7 +146,7 @@ async fn trace(
             }
         };
         // Drop the finding that the peer's side is unreadable. It is expected, because a service's
-        // token may not send inquiries to a peer.
+        // token gets a peer's reply only if it belongs to a joined host.
         let is_peers_side = |finding: &Finding| {
             !upstream.destination_peer.is_empty() && finding.code == Code::DestinationUnreadable
         };
