@@ -22,7 +22,7 @@ use model::{
 };
 
 use super::{
-    agent_ca, catalog, former_peers, gossip_keyring, hosts, join, leaf_horizon,
+    agent_ca, awaited_nodes, catalog, former_peers, gossip_keyring, hosts, join, leaf_horizon,
     transaction::Transaction,
 };
 use crate::{
@@ -218,9 +218,9 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
 
 fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
     let RemovalOrder { partition, node, .. } = order;
-    if super::awaited_nodes::unverified(tx.store, partition, node).is_some_and(|it| may_repeat(order, it))
+    if awaited_nodes::unverified(tx.store, partition, node).is_some_and(|it| may_repeat(order, it))
     {
-        super::awaited_nodes::drop_unverified(tx, partition, node);
+        awaited_nodes::drop_unverified(tx, partition, node);
     }
     raise_kind(tx, order);
     let planned = plan(tx.store, order, tx.now());
