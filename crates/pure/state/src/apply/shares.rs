@@ -28,7 +28,7 @@ pub(super) fn select_evicted<'k, P: Ord, R: Ord>(
     rows: impl Iterator<Item = (P, Option<R>, &'k Key)>,
     count: usize,
 ) -> Vec<Key> {
-    let mut partitions: BTreeMap<P, (usize, Vec<(R, &Key)>)> = BTreeMap::new();
+    let mut partitions: BTreeMap<P, (usize, Vec<_>)> = BTreeMap::new();
     for (partition, rank, key) in rows {
         let (size, evictable) = partitions.entry(partition).or_default();
         *size += 1;
