@@ -300,7 +300,7 @@ fn adopts_catalog_tags_only_with_tag_override() {
     fixture.register(json!({"Name": "web", "EnableTagOverride": true, "Check": {"TTL": "1s"}}));
     fixture.register(json!({"Name": "db", "Check": {"TTL": "1s"}}));
     for id in ["web", "db"] {
-        fixture.state.adopt_tags(&ScopedId::in_default_namespace(id), vec!["x".into()]);
+        fixture.state.adopt_tags(&ScopedId::in_default_namespace(id), ["x".into()].into());
     }
     let tags =
         |id: &str| fixture.state.services[&ScopedId::in_default_namespace(id)].row.tags.len();
