@@ -23,7 +23,7 @@ async fn sync_and_get_tags(local: &Local, catalog: &Arc<TestCatalog>) -> String 
     });
     let rows = TestCatalog::node_rows(catalog, "alpha-node");
     let tags = &rows.services[0].tags;
-    assert_eq!(&local.service(DEFAULT, "pg").unwrap().tags, tags);
+    assert_eq!(local.service(DEFAULT, "pg").unwrap().tags, **tags);
     assert_eq!(&rows.checks[0].service_tags, tags);
     tags.join(",")
 }

@@ -268,7 +268,7 @@ async fn overridden_tags_survive_a_result_and_are_adopted_by_a_full_sync() {
     assert_eq!(driver.rows().checks[1].service_tags, web.tags);
     assert!(driver.try_sync(true).await);
     assert_eq!(driver.rows().services[1].tags, web.tags);
-    assert_eq!(driver.local.service(DEFAULT, "web").unwrap().tags, web.tags);
+    assert_eq!(driver.local.service(DEFAULT, "web").unwrap().tags, *web.tags);
 }
 
 #[tokio::test(start_paused = true)]
