@@ -186,9 +186,9 @@ fn saved_tokens_go_only_to_the_agents_own_port() {
 
         // This spelling of the agent's address counts as another one, and gets a token of its own.
         let operator = server.ok("cat .config/consul/tokens/management.token");
+        client.serve(9001);
         let other = "-http-addr 127.1:8500";
-        let run =
-            format!("consul connect run job -upstream db:9101 {other} -token {}", operator.trim());
+        let run = format!("consul connect run job -port 9001 {other} -token {}", operator.trim());
         client.start(&run).wait_ready();
         assert!(!client.ok(&run).contains("done "));
         client.ok("test -e .config/consul/tokens/at-*/service-job.token");
