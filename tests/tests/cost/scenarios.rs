@@ -20,9 +20,18 @@ static RECORDED: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
     files
 });
 
-/// Commands for which the data file has richer scenarios.
-const IN_DATA_FILE: [&str; 6] =
-    ["Register", "GatewayRegister", "Txn", "SessionCreate", "ConfigPut", "ServiceExportPut"];
+/// Commands for which the data file has richer scenarios. Staging prepares the same rows as a
+/// patch, but the quota charges for them only when they are published.
+const IN_DATA_FILE: [&str; 8] = [
+    "Register",
+    "GatewayRegister",
+    "Txn",
+    "SessionCreate",
+    "ConfigPut",
+    "ServiceExportPut",
+    "StageImported",
+    "PatchImported",
+];
 /// The key of the object that stands for bytes in JSON.
 const BYTES: &str = "$bytes";
 const PEERING_ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
