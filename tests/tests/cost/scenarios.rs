@@ -20,8 +20,8 @@ static RECORDED: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
     files
 });
 
-/// Commands for which the data file has richer scenarios. Staging prepares the same rows as a
-/// patch, but the quota charges for them only when they are published.
+/// Commands for which the data file has richer scenarios. Staging has none: it prepares the same
+/// rows as a patch, but the quota charges for them only when they are published.
 const IN_DATA_FILE: [&str; 8] = [
     "Register",
     "GatewayRegister",

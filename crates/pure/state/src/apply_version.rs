@@ -56,8 +56,10 @@ pub(crate) const PARTITION_ACLS_VERSION: u32 = 10;
 
 /// First version whose snapshots omit a service's large name and tags from its checks.
 pub(crate) const SHARED_TAGS_VERSION: u32 = 11;
+
 /// First version in which the write of a config entry is checked only for what it adds.
 pub(crate) const OLD_FAULTS_VERSION: u32 = 11;
+
 /// First version in which a policy takes the name of an unedited and unused `namespace-management`.
 pub(crate) const REPLACEABLE_POLICY_VERSION: u32 = 11;
 
