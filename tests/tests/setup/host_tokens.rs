@@ -194,5 +194,9 @@ fn saved_tokens_go_only_to_the_agents_own_port() {
         client.ok("test -e .config/consul/tokens/at-*/service-job.token");
         client.ok(&format!("consul connect uninstall job {other}"));
         client.fails("test -e .config/consul/tokens/at-*/service-job.token");
+
+        client.ok("cd .config/consul/tokens/at-* && echo secret > service-job.token");
+        assert!(client.ok("consul cluster leave 2>&1").contains("a token of job that was created"));
+        client.fails("test -e .config/consul/tokens/at-*");
     });
 }

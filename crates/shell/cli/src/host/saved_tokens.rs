@@ -21,6 +21,7 @@ const MANAGEMENT: &str = "management.token";
 const AGENT: &str = "agent.json";
 const LOGIN: &str = "login.token";
 const LOGIN_AGENT: &str = "login.json";
+const ADDRESS_PREFIX: &str = "at-";
 /// The address at which a management token is used if it was copied here without [`AGENT`].
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8500);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
@@ -107,8 +108,27 @@ impl SavedTokens {
     /// Returns the separate directory for the tokens that were created at `address`, which is not
     /// this host's agent.
     pub(crate) fn for_address(&self, address: &str) -> Self {
-        let name = format!("at-{}", utf8_percent_encode(address, ESCAPED));
+        let name = format!("{ADDRESS_PREFIX}{}", utf8_percent_encode(address, ESCAPED));
         Self { directory: self.directory.subdirectory(&name) }
+    }
+
+    /// Lists the names of the directories of [`Self::for_address`].
+    fn address_directories(&self) -> Vec<String> {
+        let mut names = self.directory.names();
+        names.retain(|name| name.starts_with(ADDRESS_PREFIX));
+        names
+    }
+
+    /// Returns the services that have a token of another address.
+    pub(crate) fn services_at_other_addresses(&self) -> Vec<String> {
+        let open = |name: &String| Self { directory: self.directory.subdirectory(name) };
+        self.address_directories().iter().flat_map(|name| open(name).services()).collect()
+    }
+
+    /// Deletes the tokens of all services, also those of other addresses.
+    pub(crate) fn remove_services(&self) -> Result<(), Failure> {
+        self.services().iter().try_for_each(|service| self.remove_service(service))?;
+        self.address_directories().iter().try_for_each(|name| self.directory.remove(name))
     }
 
     pub(crate) fn path(&self) -> PathBuf {

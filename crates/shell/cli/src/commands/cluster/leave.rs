@@ -119,6 +119,12 @@ impl Subcommand for Leave {
         if setup.outcome.step(true, format!("Stop {what}")) {
             Box::pin(stop(&setup, call, agent.ok().as_ref())).await?;
         }
+        // This host's agent must not receive these tokens, so their validity is unknown.
+        for service in setup.saved_tokens.services_at_other_addresses() {
+            let summary =
+                format!("a token of {service} that was created at another address may stay valid");
+            setup.outcome.finding(Finding::new(Code::SetupTokenKept, summary));
+        }
         let mut kept = host.kept_files();
         let summary = format!(
             "Delete the set-up's files in {} and {}, and the saved service tokens",
@@ -128,7 +134,7 @@ impl Subcommand for Leave {
         if setup.outcome.step(true, summary) {
             failpoint();
             let tokens = &setup.saved_tokens;
-            tokens.services().iter().try_for_each(|service| tokens.remove_service(service))?;
+            tokens.remove_services()?;
             tokens.remove_login()?;
             // A repeated command may no longer find the registrations, so a failure prints them.
             host.delete_files().map_err(|failure| {
