@@ -4,7 +4,7 @@
 //! Other limits bound the bytes of a request. This module counts what the store, a snapshot or a
 //! response *repeats*: a part of the command, times another part or times stored rows. Such a
 //! product counts as a whole, but only if the write raises it. A write that changes a check's
-//! health, repeats what is stored or shrinks it therefore always passes, as does every deletion.
+//! status, repeats what is stored or shrinks it therefore always passes, as does every deletion.
 //!
 //! The estimate never runs on a log entry, so changing it needs no apply version. The test target
 //! `cost` of `product-tests` compares it with measurements.
@@ -34,7 +34,7 @@ pub fn estimate(store: &Store, command: &Command, limit: usize) -> usize {
 /// Rejects a command whose cost exceeds `limit`, which is `limits.max_write_cost` in bytes.
 ///
 /// A config entry takes as long to check as to validate. Ordinary writes of other kinds need at
-/// most one lookup for each row.
+/// most two lookups for each row.
 pub fn check(store: &Store, command: &Command, limit: usize) -> Result<(), ValidationError> {
     let tally = count(store, command, limit);
     let Some(product) = tally.excess() else { return Ok(()) };

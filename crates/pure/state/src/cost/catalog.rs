@@ -46,8 +46,6 @@ struct NodeWrite<'a> {
     node: Option<&'a Node>,
     services: Vec<&'a NodeService>,
     checks: Vec<&'a HealthCheck>,
-    /// `true` in a transaction, whose changes of health cannot be committed alone.
-    is_atomic: bool,
 }
 
 pub(super) fn count_registration(store: &Store, rows: &Registration, tally: &mut Tally) {
@@ -63,7 +61,6 @@ pub(super) fn count_registration(store: &Store, rows: &Registration, tally: &mut
         node: (!keeps_node).then_some(&rows.node),
         services: rows.service.iter().collect(),
         checks: rows.checks.iter().collect(),
-        is_atomic: false,
     };
     write.count(store, tally);
 }
@@ -80,14 +77,7 @@ pub(super) fn count_txn(store: &Store, operations: &[TxnOperation], tally: &mut 
         };
         let write = writes.entry((partition, NodeName::of(name).key())).or_insert_with(|| {
             let scope = Scope::local(partition);
-            NodeWrite {
-                scope,
-                name,
-                node: None,
-                services: Vec::new(),
-                checks: Vec::new(),
-                is_atomic: true,
-            }
+            NodeWrite { scope, name, node: None, services: Vec::new(), checks: Vec::new() }
         });
         match operation {
             TxnOperation::Node(_, node) => write.node = Some(node),
@@ -132,7 +122,7 @@ pub fn health_changes(store: &Store, command: &Command) -> Option<Command> {
     (!rows.checks.is_empty()).then_some(Command::Register(rows))
 }
 
-/// Fast path: returns `true` if nothing large is repeated, with one lookup for the service and one
+/// Fast path: returns `true` if nothing large is repeated, with two lookups for the service and one
 /// for each check that is not its own.
 fn is_ordinary(store: &Store, rows: &Registration) -> bool {
     let Registration { scope, node, service, checks, .. } = rows;
@@ -143,11 +133,10 @@ fn is_ordinary(store: &Store, rows: &Registration) -> bool {
             + node.locality.as_ref().map_or(0, |it| it.region.len() + it.zone.len());
     let has_small_tags = |service: &NodeService| !service.tags.is_large_with(&service.service);
     let is_ordinary_service = |service: &NodeService| {
-        let siblings = siblings_prefix(scope, &node.node, service);
         has_small_tags(service)
             && service.kind != ServiceKind::TerminatingGateway
             && service.proxy.upstreams.len() <= FEW
-            && store.services_by_name.range(&siblings).nth(FEW).is_none()
+            && !repeats_node(store, scope, &node.node, service)
     };
     let is_ordinary_check = |check: &HealthCheck| {
         let HealthCheck { namespace, service_id, .. } = check;
@@ -170,6 +159,20 @@ fn is_ordinary(store: &Store, rows: &Registration) -> bool {
         && checks.len() <= FEW
         && service.as_ref().is_none_or(is_ordinary_service)
         && checks.iter().all(is_ordinary_check)
+}
+
+/// Returns `true` if `service` has many instances on the node, or joins another one there. Each
+/// repeats the node's stored checks, whose size no single write bounds.
+fn repeats_node(store: &Store, scope: &Scope, node: &str, service: &NodeService) -> bool {
+    let siblings = siblings_prefix(scope, node, service);
+    match store.services_by_name.range(&siblings).take(FEW + 1).count() {
+        0 => false,
+        1..=FEW => {
+            let key = service_key(scope, node, &service.namespace, service.effective_id());
+            store.services.get(&key).is_none_or(|stored| !stored.service.matches(&service.service))
+        }
+        _ => true,
+    }
 }
 
 impl<'a> NodeWrite<'a> {
@@ -202,8 +205,7 @@ impl<'a> NodeWrite<'a> {
                 let size = node_check_size(check);
                 node_check_growth += match stored {
                     Some(stored) => {
-                        size.saturating_sub(node_check_size(stored))
-                            + self.output_growth(stored, check)
+                        size.saturating_sub(node_check_size(stored)) + output_growth(stored, check)
                     }
                     None => size + health_size(check) + name_bytes,
                 };
@@ -227,13 +229,6 @@ impl<'a> NodeWrite<'a> {
             }
         }
         self.count_node(store, node_check_growth, &added, tally);
-    }
-
-    fn output_growth(&self, stored: &HealthCheck, check: &HealthCheck) -> usize {
-        if self.is_atomic && stored.status.or_critical() != check.status.or_critical() {
-            return 0;
-        }
-        health_size(check).saturating_sub(health_size(stored).max(FREE_HEALTH_BYTES))
     }
 
     /// Counts the node and its own checks, which a response repeats for each instance of a service.
@@ -352,6 +347,10 @@ fn node_check_size(check: &HealthCheck) -> usize {
         return CHECK_BYTES + text_bytes;
     }
     CHECK_BYTES + json_size(&(texts, &check.definition, &check.service_tags))
+}
+
+fn output_growth(stored: &HealthCheck, check: &HealthCheck) -> usize {
+    health_size(check).saturating_sub(health_size(stored).max(FREE_HEALTH_BYTES))
 }
 
 fn health_size(check: &HealthCheck) -> usize {

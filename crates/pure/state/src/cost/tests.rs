@@ -118,6 +118,26 @@ fn node_check_above_the_limit_can_fail_with_a_longer_output() {
     let verbose = disk(50_000, "critical", 100_000);
     assert!(!is_accepted(&store, &verbose));
     assert!(is_accepted(&store, &health_changes(&store, &verbose).unwrap()));
+
+    let in_transaction = |command: Command| {
+        let Command::Register(rows) = command else { panic!("expected a registration") };
+        let operation = json!([{"Check": ["set", rows.checks[0]]}]);
+        Command::Txn(serde_json::from_value(operation).unwrap())
+    };
+    assert!(is_accepted(&store, &in_transaction(disk(50_000, "critical", 4_000))));
+    assert!(!is_accepted(&store, &in_transaction(verbose)));
+}
+
+#[test]
+fn second_instance_counts_the_stored_checks_of_its_node() {
+    let instance = |id: &str, name: &str| register(json!({"ID": id, "Service": name}), json!([]));
+    let check = json!([{"Node": "n", "CheckID": "disk", "Notes": "x".repeat(600_000)}]);
+    let rows = [register(Value::Null, check), instance("a", "web"), instance("b", "api")];
+    let store = store_at(APPLY_VERSION, rows);
+    assert!(is_accepted(&store, &instance("a", "web")));
+    assert!(is_accepted(&store, &instance("c", "db")));
+    assert!(!is_accepted(&store, &instance("c", "web")));
+    assert!(!is_accepted(&store, &instance("b", "web")));
 }
 
 #[test]
