@@ -550,7 +550,9 @@ fn ack_cost(ack: &Request) -> usize {
 
 /// Builds the rejection of an upsert, using Consul's wording.
 fn upsert_error(url: &str, id: &str, cause: &str) -> Rejection {
-    let id = truncate_untrusted(id);
+    // An exporter keeps only the start of the message, which must still include the cause.
+    const MAX_ID_BYTES: usize = 64;
+    let id = &id[..id.floor_char_boundary(MAX_ID_BYTES)];
     let message = format!("upsert error, ResourceURL: {url:?}, ResourceID: {id:?}: {cause}");
     Rejection { code: Code::Internal, message }
 }

@@ -203,3 +203,10 @@ fn odd_names_from_consul_affect_no_other_service() {
     let (_, status) = import(list(&["web"]));
     assert_eq!((status.omitted_imports, status.last_rejection), (None, None));
 }
+
+#[test]
+fn cause_of_a_rejection_survives_truncation_at_the_exporter() {
+    let cause = "ResourceID is longer than 1024 bytes";
+    let rejection = upsert_error(Resource::ExportedService.url(), &"é".repeat(1_000), cause);
+    assert!(truncate_untrusted(&rejection.message).ends_with(cause), "{}", rejection.message);
+}
