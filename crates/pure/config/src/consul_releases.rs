@@ -16,6 +16,7 @@ const ADDED_BY_PROCONSUL: &[&str] = &[
     "agent_ca",
     "backup",
     "disable_server_admission",
+    "limits.max_write_cost",
     "peering.datacenter_aliases",
     "peering.use_https_proxy",
     "raft_max_apply_version",
