@@ -24,6 +24,14 @@ async fn reused_request_id_does_not_reveal_hidden_transaction_results() {
     let response = attempt(&cluster, ANONYMOUS, submission, txn).await.unwrap();
     assert!(response.into_txn().unwrap().unwrap().results.is_empty());
 
+    // Only a transaction with an effect reaches the log, and has its results cached.
+    let txn = LeaderRequest::Txn(vec![
+        TxnOperation::Kv(KvVerb::Set, entry("other", 0)),
+        TxnOperation::Kv(KvVerb::GetTree, entry("s", 0)),
+    ]);
+    let response = attempt(&cluster, &root(), submission, txn).await.unwrap();
+    assert_eq!(response.into_txn().unwrap().unwrap().results.len(), 2);
+
     let permitted = Command::Acl(AclCommand::Logout { secret_fingerprint: "".into() });
     for (command, is_repeat) in [(permitted, false), (put("denied", 1), true)] {
         let (submission, request) =
