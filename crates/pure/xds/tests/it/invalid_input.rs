@@ -46,21 +46,12 @@ fn invalid_condition_fails_the_requests_that_meet_the_others() {
 }
 
 #[test]
-fn pattern_beyond_latin1_fails_its_route_and_denies_its_source() {
+fn pattern_beyond_latin1_fails_its_route() {
     let conditions = json!({"PathPrefix": "/a", "Header": [{"Name": "a", "Regex": r"\x{4e2d}"}]});
-    let matching = from_value(conditions.clone()).unwrap();
+    let matching = from_value(conditions).unwrap();
     let (renderer, route) = render_route(Route { matching, ..Route::to_cluster("db".into()) });
     assert!(route.direct_response.is_some() && route.r#match.unwrap().headers.is_empty());
     assert_warns(&renderer, "answers 503: Envoy matches bytes");
-
-    let mut plan = plan();
-    chain(&mut plan).forwarding = http(Vec::new());
-    let permissions = json!([{"Action": "deny", "HTTP": conditions}]);
-    chain(&mut plan).authorization.as_mut().unwrap().rules =
-        vec![rule(json!({"Name": "*", "Permissions": permissions}))];
-    let renderer = render(&plan);
-    assert!(rbac(&renderer).policies.is_empty());
-    assert_warns(&renderer, "denies every request: Envoy matches bytes");
 }
 
 #[test]

@@ -316,12 +316,19 @@ fn thousands_of_sources_and_permissions_stay_small_and_shallow() {
 
 #[test]
 fn intention_with_an_invalid_regex_denies_its_source_and_warns() {
-    let permissions = json!([{"Action": "deny", "HTTP": {"PathRegex": "/(?<name>a)"}}]);
-    let source = json!({"Name": "web", "Permissions": permissions});
-    let mut plan = plan_with(vec![rule(source)], DefaultPolicy::Implied(true), &[]);
-    chain(&mut plan).forwarding = fixture::http(Vec::new());
-    assert!(!Filter::new(&plan).allows(WEB, &request("GET", "/other", &[])));
-    assert_warns(&render(&plan), "denies every request");
+    let plan = |pattern: &str| {
+        let permissions = json!([{"Action": "deny", "HTTP": {"PathRegex": pattern}}]);
+        let source = json!({"Name": "web", "Permissions": permissions});
+        let mut plan = plan_with(vec![rule(source)], DefaultPolicy::Implied(true), &[]);
+        chain(&mut plan).forwarding = fixture::http(Vec::new());
+        plan
+    };
+    let allows = |pattern| Filter::new(&plan(pattern)).allows(WEB, &request("GET", "/other", &[]));
+    assert!(allows("/a"));
+    for (pattern, cause) in [("/(?<name>a)", ""), (r"/\x{4e2d}", ": Envoy matches bytes")] {
+        assert!(!allows(pattern), "{pattern}");
+        assert_warns(&render(&plan(pattern)), &format!("denies every request{cause}"));
+    }
 }
 
 #[test]
