@@ -305,7 +305,8 @@ fn envoy_reads_every_variant_as_intended() {
     let found = endpoints(&[("127.0.0.1", 9, Health::Unhealthy)]);
     first.endpoints.push((EndpointsQuery::Servers, found.into()));
     let mut envoy = Envoy::start(&scratch, &first);
-    assert_eq!(envoy.warnings().len(), 3, "{:#?}", envoy.warnings());
+    // The invalid pattern, the literal header, the repeated virtual host and the missing CA root.
+    assert_eq!(envoy.warnings().len(), 4, "{:#?}", envoy.warnings());
     let mut dumps = vec![envoy.proxy.config_dump().unwrap()];
 
     plan.listeners = vec![operator];
