@@ -70,6 +70,9 @@ pub struct LiveStatus {
     /// Set only for a read of the peering itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tunnel: Option<Box<TunnelSummary>>,
+    /// The trust domain in the peer's certificates. Set only for a read of the peering itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust_domain: Option<Str>,
 }
 
 impl LiveStatus {

@@ -3,7 +3,7 @@
 use model::{
     Timestamp,
     import_quota::QuotaStatus,
-    peering::{Peering, PeeringTerms, Period, StoredPeering, TunnelSummary},
+    peering::{Peering, PeeringTerms, Period, StoredPeering, TunnelSummary, referenced_group},
 };
 use serde::Serialize;
 
@@ -36,6 +36,11 @@ pub(crate) struct PeeringDetails<'a> {
     confirmed_addresses: Option<&'a [model::Str]>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     follows_addresses: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<&'a str>,
+    /// Absent until the peer has sent its CA roots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trust_domain: Option<&'a str>,
 }
 
 /// Freshness of the data imported from a peer.
@@ -61,6 +66,8 @@ impl<'a> PeeringDetails<'a> {
                 .filter(|_| !stored.is_dialer())
                 .map(|live| &live.confirmed_addresses[..]),
             follows_addresses: live.is_some_and(|live| live.follows_addresses),
+            group: live.and_then(|live| referenced_group(&live.member_terms.as_ref()?.group.name)),
+            trust_domain: live.and_then(|live| live.trust_domain.as_deref()),
             trouble: live.and_then(|live| live.trouble.as_deref()),
             synced: live.is_some_and(|live| live.synced),
             freshness: freshness.map(|freshness| Freshness {

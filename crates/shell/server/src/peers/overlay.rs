@@ -9,7 +9,10 @@ use model::{
     peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus, TunnelRole},
 };
 use peering::{AllowList, LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
-use state::{Reader, query::LeaderView};
+use state::{
+    Reader,
+    query::{LeaderView, TrustBundleGet},
+};
 
 use super::{
     StreamWatch,
@@ -68,6 +71,10 @@ impl StreamOverlay {
                 live.follows_addresses = link.follows_addresses;
             }
             live.import_quota.get_or_insert_with(|| Box::new(self.stored_quota(&row.peering)));
+            let Peering { partition, name, .. } = &row.peering;
+            let query = TrustBundleGet { partition: partition.clone(), peer: name.clone() };
+            let bundle = self.replica.store().query(&query);
+            live.trust_domain = bundle.map(|bundle| bundle.trust_domain.clone());
         }
         // Fall back to the imported services in the store. The stream lists none before the peer
         // has sent its export list, or while a terminated peering is being cleaned up.
@@ -295,6 +302,7 @@ fn live_status(
         confirmed_addresses: Vec::new(),
         follows_addresses: false,
         tunnel: None,
+        trust_domain: None,
     }
 }
 

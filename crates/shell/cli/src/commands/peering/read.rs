@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use model::peering::headers;
 use model::{Peering, Timestamp};
+use serde::Deserialize;
 use syntax::duration::GoDuration;
 use syntax::gotime::GoTime;
 
@@ -42,8 +43,9 @@ impl Subcommand for Read {
         synopsis: "Show the details of a peering",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Show the state of a peering, details of the peer cluster, and statistics for the \
-             replication stream. The command fails if the peering does not exist.",
+            "Show the state of a peering, details of the peer cluster such as its group and trust \
+             domain, and statistics for the replication stream. The command fails if the peering \
+             does not exist.",
             "$ consul peering read -name cluster-02",
             "With -wait=synced, the command waits until both clusters have received all of each \
              other's exported services, and for the tunnel of an outbound-only cluster. It fails \
@@ -96,6 +98,7 @@ impl Subcommand for Read {
         // Only a response with this header has details.
         if response.header(headers::SYNCED).is_some() {
             let details = fetch_details(&client, name).await?;
+            text += &details.json::<PeerIdentity>().context(READ_ERROR_CONTEXT)?.lines();
             text += &details.json::<TermsDetails>().context(READ_ERROR_CONTEXT)?.lines();
             text.extend(tunnel::summary(&details).as_ref().map(tunnel::format));
         }
@@ -140,6 +143,24 @@ impl Read {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+/// The names besides its own under which a peer is known, in the details of a peering.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct PeerIdentity {
+    pub(super) group: Option<String>,
+    pub(super) trust_domain: Option<String>,
+}
+
+impl PeerIdentity {
+    fn lines(&self) -> String {
+        let line = |(label, value): (&str, &Option<String>)| {
+            Some(format!("{label:<14}{}\n", terminal::escape_cell(value.as_ref()?)))
+        };
+        let fields = [("Group:", &self.group), ("Trust Domain:", &self.trust_domain)];
+        fields.into_iter().filter_map(line).collect()
     }
 }
 
