@@ -21,7 +21,7 @@ mod tests;
 use target::Target;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use syntax::duration::GoDuration;
 use syntax::flags::{CommandLine, FlagError};
@@ -54,6 +54,8 @@ pub struct FlagDoc {
 pub struct FlagSet<'a> {
     flags: BTreeMap<&'static str, Flag<'a>>,
     section: Option<Section>,
+    /// The flags, each with its key if it has keys, that got two different values.
+    overridden: BTreeSet<(&'static str, Option<String>)>,
 }
 
 #[derive(Debug)]
@@ -61,6 +63,8 @@ struct Flag<'a> {
     doc: FlagDoc,
     target: Target<'a>,
     is_set: bool,
+    /// The last argument for each of the flag's keys, or for `None` if it has only one value.
+    given: BTreeMap<Option<String>, String>,
 }
 
 impl<'a> FlagSet<'a> {
@@ -170,7 +174,7 @@ impl<'a> FlagSet<'a> {
     ) {
         let section = self.section.unwrap_or(Section::Command);
         let doc = FlagDoc { name, hint, doc: doc.into(), section, default: target.default_text() };
-        self.flags.insert(name, Flag { doc, target, is_set: false });
+        self.flags.insert(name, Flag { doc, target, is_set: false, given: BTreeMap::new() });
     }
 
     /// Returns the help information of all flags, sorted by name.
@@ -208,8 +212,28 @@ impl<'a> FlagSet<'a> {
                     FlagError::Value { name, value, reason }
                 }
             })?;
+            let key = match flag.target {
+                // Wrappers give the address or the token a default, which a later flag overrides.
+                _ if flag.doc.section != Section::Command => continue,
+                Target::List(_) => continue,
+                Target::Pairs(_) => value.split('=').next().map(str::to_owned),
+                _ => None,
+            };
+            if flag.given.insert(key.clone(), value.to_owned()).is_some_and(|it| it != value) {
+                self.overridden.insert((flag.doc.name, key));
+            }
         }
         Ok(line.rest().to_vec())
+    }
+
+    /// Returns a warning for each value that a later one has replaced. The values are omitted,
+    /// because they may be secrets.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let describe = |(name, key): &(&str, Option<String>)| {
+            let scope = key.as_ref().map(|key| format!(" for the key {key:?}")).unwrap_or_default();
+            format!("-{name} takes one value{scope}, but was given several; only the last applies")
+        };
+        self.overridden.iter().map(describe).collect()
     }
 
     /// Like [`Self::parse`], but also accepts flags after a positional argument, up to `--`.

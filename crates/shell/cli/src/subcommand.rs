@@ -189,6 +189,7 @@ fn parse_and_run<V: Subcommand>(
             .map_err(|failure| failure.exit(V::FLAG_ERROR_EXIT))?;
         let is_name_unset = set.is_unset("name");
         let mut call = Invocation { args, environment };
+        print_flag_warnings(&mut call, &set);
         let stray_name = check_arguments(&mut call, V::ARGUMENTS, is_name_unset)?;
         let outcome = command.run(&mut call).await;
         add_hints(outcome, &call, stray_name)
@@ -224,6 +225,12 @@ fn parse_flags(
             _ => format!("{error} (`consul {path} -h` lists the flags)"),
         })
     })
+}
+
+fn print_flag_warnings(call: &mut Invocation<'_>, set: &FlagSet<'_>) {
+    for warning in set.warnings() {
+        call.print_stderr(&format!("Warning: {warning}"));
+    }
 }
 
 /// Returns a stray argument that was probably meant for `-name`, which most commands require.

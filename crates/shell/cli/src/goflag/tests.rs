@@ -22,6 +22,10 @@ struct Values {
 }
 
 fn parse(line: &[&str]) -> Result<(Values, Vec<String>), FlagError> {
+    parse_with_warnings(line).map(|(values, rest, _)| (values, rest))
+}
+
+fn parse_with_warnings(line: &[&str]) -> Result<(Values, Vec<String>, Vec<String>), FlagError> {
     let mut values = Values::default();
     let mut set = FlagSet::default();
     set.string(&mut values.name, "name", "");
@@ -33,8 +37,9 @@ fn parse(line: &[&str]) -> Result<(Values, Vec<String>), FlagError> {
     set.pairs(&mut values.meta, "meta", "");
     set.list(&mut values.tag, "tag", "");
     let rest = set.parse(line.iter().map(|arg| (*arg).to_owned()).collect())?;
+    let warnings = set.warnings();
     drop(set);
-    Ok((values, rest))
+    Ok((values, rest, warnings))
 }
 
 fn values(line: &[&str]) -> Values {
@@ -69,6 +74,29 @@ fn repeated_flags_accumulate_and_last_key_wins() {
     let pairs: Vec<_> = meta.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     assert_eq!(pairs, [("env", "test"), ("region", "us")]);
     assert_eq!(values(&["-tag", "a", "-tag", "b", "-tag", "a"]).tag, ["a", "b", "a"]);
+}
+
+#[test]
+fn replaced_value_causes_one_warning_without_the_value() {
+    let warnings = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        parse_with_warnings(&words).unwrap().2
+    };
+    for (line, flag) in [
+        ("-name a -name b -name c", "-name takes one value"),
+        ("-token=secret --token other", "-token takes one value"),
+        ("-cas -cas=false", "-cas takes one value"),
+        ("-n 1 -n 2", "-n takes one value"),
+        ("-modify-index 1 -modify-index 2", "-modify-index takes one value"),
+        ("-wait 1s -wait 2s", "-wait takes one value"),
+        ("-meta a=1 -meta b=2 -meta a=3", "-meta takes one value for the key \"a\""),
+    ] {
+        let expected = format!("{flag}, but was given several; only the last applies");
+        assert_eq!(warnings(line), [expected]);
+    }
+    for line in ["-name a -name=a", "-cas -cas=true", "-tag a -tag b", "-meta a=1 -meta b=2"] {
+        assert!(warnings(line).is_empty(), "{line}");
+    }
 }
 
 #[test]
