@@ -273,3 +273,35 @@ fn floats_in_a_proxys_config_read_back_unchanged() {
         assert!(body.contains(FLOATS), "{path}: {body}");
     }
 }
+
+#[test]
+#[ignore = "release: upgrade"]
+fn group_in_meta_needs_mesh_write_through_an_agent_of_either_release() {
+    let scratch = Scratch::new("released-group").unwrap();
+    let server = start(&scratch, ACL);
+    let token = create_token(&server, "", "peering", r#"peering = "write""#);
+    let spec = AgentSpec {
+        role: Role::Client,
+        join_ports: vec![server.spec.serf_lan_port],
+        extra_hcl: ACL.into(),
+        ..AgentSpec::new(&product_tests::binary::last_release(), "client", "dc1")
+    };
+    let client = Agent::start(&scratch, spec).unwrap();
+    for (agent, name) in [(&client, "old"), (&server, "new")] {
+        let generate = |token: &str, group: &str| {
+            let body =
+                json!({"PeerName": name, "Group": group, "Meta": {"proconsul-group": "shops"}});
+            let port = agent.spec.http_port;
+            let body = body.to_string();
+            request_with_token(Some(token), port, "POST", "/v1/peering/token", &body)
+                .unwrap()
+                .status
+        };
+        assert_eq!(generate(&token, ""), 403, "{name}");
+        assert_ne!(generate("root", "banks"), 200, "{name}");
+        let path = format!("/v1/peering/{name}?details");
+        assert_eq!(server.request("GET", &path, "").unwrap().status, 404, "{name}");
+        assert_eq!(generate("root", ""), 200, "{name}");
+        assert_eq!(server.request_json("GET", &path, "").unwrap()["Group"], "shops");
+    }
+}

@@ -39,7 +39,10 @@ pub use finding::{
 };
 pub use former_peer::FormerPeer;
 pub use freshness::{Freshness, LiveStatus};
-pub use group::{GroupStatus, MemberTerms, required_to_set_group};
+pub use group::{
+    GROUP_META_KEY, GroupStatus, InvalidGroupRequest, MemberTerms, group_in_meta, requested_group,
+    required_to_set_group,
+};
 pub use name::{
     InvalidGroupName, InvalidPeerName, group_reference, referenced_group, validate_group,
     validate_name,

@@ -1,6 +1,7 @@
 //! Tests for `consul peering` behavior that the recorded fixtures do not cover: token files, JSON
 //! output, requests and errors.
 
+use model::peering::headers;
 use serde_json::{Value, json};
 
 use crate::run::{CliRunner, ScratchDir, failure, success};
@@ -53,6 +54,48 @@ fn list_of_all_partitions_has_partition_column() {
                 c     team       ACTIVE  0              0              \n";
     assert_eq!(outcome, success(text));
     assert_eq!(server.request_lines(), ["GET /v1/peerings?details=&partition=%2A"]);
+}
+
+#[test]
+fn list_shows_groups_and_trust_domains_without_changing_its_default_columns() {
+    let rows = json!([
+        { "ID": "i", "Name": "b", "State": "PENDING" },
+        { "ID": "i", "Name": "a", "State": "ACTIVE", "Group": "shops", "TrustDomain": "1.consul" },
+    ]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/peerings", rows)]);
+    let run = CliRunner::against(&server);
+    let text = "Name  State    Imported Svcs  Exported Svcs  Group  Trust Domain  Meta\n\
+                a     ACTIVE   0              0              shops  1.consul      \n\
+                b     PENDING  0              0              -      -             \n";
+    assert_eq!(run.consul(&["peering", "list", "-detailed"]), success(text));
+    let plain = run.consul(&["peering", "list"]);
+    assert!(plain.stdout.starts_with("Name  State    Imported Svcs  Exported Svcs  Meta\n"));
+    assert_eq!(plain.stderr, "Members of group:shops: a; see -detailed\n");
+}
+
+#[test]
+fn read_shows_group_and_trust_domain_and_warns_of_a_second_name() {
+    let row = json!({ "ID": "i", "Name": "a", "Group": "shops", "TrustDomain": "1.consul" });
+    let response = MockResponse::get("/v1/peering/a", row).header(headers::SYNCED, "true");
+    let server = MockServer::start(vec![response]);
+    let outcome = CliRunner::against(&server).consul(&["peering", "read", "-name=b", "-name=a"]);
+    let lines = "Synced:       true\nGroup:        shops\nTrust Domain: 1.consul\n";
+    assert!(outcome.stdout.contains(lines), "{}", outcome.stdout);
+    assert!(outcome.stderr.starts_with("Warning: -name takes one value"), "{}", outcome.stderr);
+}
+
+#[test]
+fn token_input_cannot_choose_the_group() {
+    let server = MockServer::start(vec![
+        MockResponse::get("/v1/operator/peering-group/n", json!({})),
+        MockResponse::post("/v1/peering/establish", json!({})),
+    ]);
+    let input = json!({ "PeeringToken": "abc=", "Meta": { "proconsul-group": "trusted" } });
+    let run = CliRunner::against(&server).stdin(&input.to_string());
+    let rejected = run_establish(&run, &["-name=n", "-peering-token=-"]);
+    assert!(rejected.exit == 1 && rejected.stderr.contains("confirm it with -group"));
+    assert!(server.request_lines().is_empty());
+    assert_eq!(run_establish(&run, &["-name=n", "-peering-token=-", "-group=trusted"]).exit, 0);
 }
 
 #[test]

@@ -1,15 +1,15 @@
 //! `PeeringService` and `ConfigEntryService`. The numbers are those of the protobuf fields.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consul_format::{Message, MessageWriter, encode};
 use mesh::consul_agent::TrustBundles;
 use model::{
-    NodeService, Secret, ServiceKind,
-    peering::StoredPeering,
+    NodeService, Secret, ServiceKind, Str,
+    peering::{StoredPeering, requested_group},
     tenancy::{DEFAULT, default_name},
 };
-use server::{DeletePeering, Establish, GenerateToken, RpcError};
+use server::{DeletePeering, Establish, GenerateToken, RequirePeerGroups, RpcError};
 use state::query;
 use tonic::Status;
 
@@ -29,15 +29,37 @@ fn peering_request(call: &Call, partition_field: u64) -> Result<Message<'_>, Sta
     Ok(request)
 }
 
+/// Returns the group that `meta` names. Fails unless the leader will honour it.
+async fn group_of(call: &Call, meta: &BTreeMap<Str, Str>) -> Result<Option<Str>, RpcError> {
+    let group =
+        requested_group(None, meta).map_err(|it| RpcError::InvalidRequest(it.to_string()))?;
+    if group.is_some() {
+        let check = RequirePeerGroups { partition: default_name() };
+        call.cluster().operate(&call.caller, check).await.map_err(RequirePeerGroups::explain)?;
+    }
+    Ok(group)
+}
+
+/// Sets the code of a denial explicitly, because the text for a rejected secret would not make the
+/// agent respond with 403.
+fn to_status(error: RpcError) -> Status {
+    match error {
+        RpcError::PermissionDenied(_) => Status::permission_denied(error.to_string()),
+        error => Error::from(error).into(),
+    }
+}
+
 pub(super) async fn token(call: Call) -> Result<GrpcReply, Status> {
     let request = peering_request(&call, 2)?;
+    let meta = request.string_map(5).map_err(malformed)?;
+    let group = group_of(&call, &meta).await.map_err(to_status)?;
     let operation = GenerateToken {
         peer_name: request.text(1).into(),
         partition: default_name(),
-        meta: request.string_map(5).map_err(malformed)?,
+        meta,
         server_external_addresses: request.texts(6).map(str::to_owned).collect(),
         expires_in: None,
-        group: None,
+        group,
     };
     let token = call.operate(operation).await?.token;
     Ok(GrpcReply::unary(None, MessageWriter::default().text(1, token.expose()).finish()))
@@ -45,23 +67,18 @@ pub(super) async fn token(call: Call) -> Result<GrpcReply, Status> {
 
 pub(super) async fn establish(call: Call) -> Result<GrpcReply, Status> {
     let request = peering_request(&call, 3)?;
+    let meta = request.string_map(4).map_err(malformed)?;
+    let group = group_of(&call, &meta).await.map_err(to_status)?;
     let operation = Establish {
         peer_name: request.text(1).into(),
         partition: default_name(),
         peering_token: Secret::new(request.text(2).to_owned()),
-        meta: request.string_map(4).map_err(malformed)?,
+        meta,
         one_way: false,
-        group: None,
+        group,
     };
-    match call.cluster().operate(&call.caller, operation).await {
-        // Set the status code explicitly, because the text for a rejected secret would not make the
-        // agent respond with 403.
-        Err(error @ RpcError::PermissionDenied(_)) => {
-            Err(Status::permission_denied(error.to_string()))
-        }
-        Err(error) => Err(Error::from(error).into()),
-        Ok(_) => Ok(GrpcReply::unary(None, Vec::new())),
-    }
+    call.cluster().operate(&call.caller, operation).await.map_err(to_status)?;
+    Ok(GrpcReply::unary(None, Vec::new()))
 }
 
 pub(super) async fn delete(call: Call) -> Result<GrpcReply, Status> {

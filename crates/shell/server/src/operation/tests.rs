@@ -6,7 +6,7 @@ use model::{
     ConfigEntry, PeeringToken, Secret,
     connect::CaSettings,
     intention::{IntentionChange, Service},
-    peering::PeeringEnabled,
+    peering::{GROUP_META_KEY, PeeringEnabled},
     tenancy::default_name,
 };
 use raft::rt;
@@ -89,6 +89,54 @@ async fn repeated_request_returns_same_peering_token() {
         !secret(&newer).constant_time_eq(&secret(&original)),
         "a different request ID must produce a different token"
     );
+    server.shutdown().await;
+}
+
+/// An agent of an earlier release leaves the group in `Meta`.
+#[tokio::test]
+async fn leader_treats_the_group_in_meta_like_the_field() {
+    let server = server().await;
+    let requests = |name: &str, field: Option<&str>, in_meta: &str| {
+        let meta = BTreeMap::from([(GROUP_META_KEY.into(), in_meta.into())]);
+        let generate = |suffix: &str| GenerateToken {
+            peer_name: format!("{name}{suffix}").into(),
+            partition: default_name(),
+            meta: meta.clone(),
+            server_external_addresses: vec!["127.0.0.1:8503".to_owned()],
+            expires_in: None,
+            group: field.map(Into::into),
+        };
+        let grant =
+            GrantPeerAccess { token: generate("-2"), access: Default::default(), dry_run: false };
+        let establish = Establish {
+            peer_name: name.into(),
+            partition: default_name(),
+            peering_token: Secret::default(),
+            meta: meta.clone(),
+            one_way: false,
+            group: field.map(Into::into),
+        };
+        [Operation::from(generate("")), grant.into(), establish.into()]
+    };
+    let needs_mesh =
+        |it: &Operation| format!("{:?}", it.required_permissions(&server.store())).contains("Mesh");
+    assert!(requests("east", None, "shops").iter().all(needs_mesh));
+    assert!(!requests("east", None, "").iter().any(needs_mesh));
+
+    let operate = async |operation: Operation| {
+        server.cluster().backend().operations.operate(rt::request_id(), None, operation).await
+    };
+    for conflict in requests("east", Some("banks"), "shops") {
+        let error = operate(conflict).await.unwrap_err().to_string();
+        assert!(error.contains(GROUP_META_KEY), "{error}");
+    }
+    for operation in requests("east", None, "shops").into_iter().take(2) {
+        operate(operation).await.unwrap();
+    }
+    let query =
+        state::query::PeerGroupGet { partition: default_name(), name: "group:shops".into() };
+    let members = server.store().query(&query).unwrap().members;
+    assert_eq!(members, Some(vec!["east".into(), "east-2".into()]));
     server.shutdown().await;
 }
 

@@ -26,5 +26,5 @@ pub use proof::RequestProof;
 pub(crate) use proof::request_proof;
 pub use retry::RetryPeering;
 pub(crate) use retry::retry_peering;
-pub(crate) use upgrade::require_peering_upgrade;
 pub use upgrade::{RequirePeerGroups, RequirePeeringUpgrade};
+pub(crate) use upgrade::{require_peering_upgrade, resolve_group};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::{
     PeeringState, PeeringToken,
-    peering::{TunnelRole, headers},
+    peering::{GROUP_META_KEY, TunnelRole, headers},
 };
 use serde_json::{Value, json};
 use troubleshoot::peerings::AccessReport;
@@ -174,6 +174,16 @@ impl Subcommand for Establish {
             body["Partition"] = json!(partition);
         }
         let meta = if self.meta.is_empty() { &source.meta } else { &self.meta };
+        // The peer may have written the input, and must not choose its own group.
+        if self.meta.is_empty()
+            && let Some(group) = meta.get(GROUP_META_KEY).filter(|group| !group.is_empty())
+            && self.group.as_ref() != Some(group)
+        {
+            return Err(Failure::new(format!(
+                "The input of -peering-token names the group {group:?} in the Meta key \
+                 {GROUP_META_KEY}; confirm it with -group, or remove the key. The token was not used"
+            )));
+        }
         if !meta.is_empty() {
             body["Meta"] = json!(meta);
         }

@@ -6,6 +6,7 @@ use model::{
         Access::{self, Read, Write},
         Permission, Required, Resource,
     },
+    peering::group_in_meta,
 };
 use state::{Store, query::PeerGroupGet};
 
@@ -16,7 +17,7 @@ use crate::{
         AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
         GrantPeerAccess, InquireOfPeer, RequestProof, RequirePeerGroups, RequirePeeringUpgrade,
         RetryPeering, delete_peering, diagnose_peerings, establish, generate_token,
-        inquire_of_peer, request_proof, require_peering_upgrade, retry_peering,
+        inquire_of_peer, request_proof, require_peering_upgrade, resolve_group, retry_peering,
     },
 };
 
@@ -39,10 +40,12 @@ impl Handler for GenerateToken {
     const EFFECT: Effect = Effect::Deduplicated;
 
     fn permissions(&self, store: &Store) -> Required {
-        required_to_peer(store, &self.partition, &self.peer_name, self.group.is_some())
+        let sets_group = self.group.is_some() || group_in_meta(&self.meta).is_some();
+        required_to_peer(store, &self.partition, &self.peer_name, sets_group)
     }
 
-    async fn handle(self, leader: &OperationRouter, origin: Origin) -> Handled<Self> {
+    async fn handle(mut self, leader: &OperationRouter, origin: Origin) -> Handled<Self> {
+        resolve_group(&leader.replica, &mut self.group, &self.meta).await?;
         generate_token(&leader.peerings, origin.request, self).await
     }
 }
@@ -54,7 +57,8 @@ impl Handler for GrantPeerAccess {
         Required::All(vec![self.token.permissions(store), self.required_permissions()])
     }
 
-    async fn handle(self, leader: &OperationRouter, origin: Origin) -> Handled<Self> {
+    async fn handle(mut self, leader: &OperationRouter, origin: Origin) -> Handled<Self> {
+        resolve_group(&leader.replica, &mut self.token.group, &self.token.meta).await?;
         self.run(&leader.peerings, origin.request).await
     }
 }
@@ -75,10 +79,12 @@ impl Handler for Establish {
     const EFFECT: Effect = Effect::Deduplicated;
 
     fn permissions(&self, store: &Store) -> Required {
-        required_to_peer(store, &self.partition, &self.peer_name, self.group.is_some())
+        let sets_group = self.group.is_some() || group_in_meta(&self.meta).is_some();
+        required_to_peer(store, &self.partition, &self.peer_name, sets_group)
     }
 
-    async fn handle(self, leader: &OperationRouter, origin: Origin) -> Handled<Self> {
+    async fn handle(mut self, leader: &OperationRouter, origin: Origin) -> Handled<Self> {
+        resolve_group(&leader.replica, &mut self.group, &self.meta).await?;
         establish(&leader.peerings, origin.request, self).await
     }
 }

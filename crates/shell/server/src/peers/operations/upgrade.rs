@@ -1,8 +1,11 @@
 //! Tells an agent whether every future leader will honour the fields that earlier releases ignore.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use model::{Str, peering::validate_group};
+use model::{
+    Str,
+    peering::{requested_group, validate_group},
+};
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{PEER_GROUPS_VERSION, TERMS_VERSION, TUNNELS_VERSION};
@@ -28,9 +31,38 @@ pub struct RequirePeerGroups {
 }
 
 impl RequirePeerGroups {
+    /// Adds the remedy to this request's error.
+    #[must_use]
+    pub fn explain(error: RpcError) -> RpcError {
+        // A leader of 0.5.0 cannot decode the operation, which is an invalid request too.
+        let RpcError::InvalidRequest(cause) = error else { return error };
+        RpcError::InvalidRequest(format!(
+            "peer groups need Proconsul 0.6.0 or later on all servers, without \
+             raft_max_apply_version; finish the upgrade. Nothing was changed. Cause: {cause}"
+        ))
+    }
+
     pub(crate) async fn run(self, replica: &Replica) -> Result<(), RpcError> {
         require_version(replica, PEER_GROUPS_VERSION).await
     }
+}
+
+/// Takes the group of a request from its `Meta`, which an agent of an earlier release or of Consul
+/// passes on as it is.
+pub(crate) async fn resolve_group(
+    replica: &Replica,
+    group: &mut Option<Str>,
+    meta: &BTreeMap<Str, Str>,
+) -> Result<(), RpcError> {
+    let requested = requested_group(group.clone(), meta)
+        .map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
+    if requested != *group {
+        // That agent has not checked this, and the log would reject the command only after the
+        // peer's token is used.
+        require_version(replica, PEER_GROUPS_VERSION).await.map_err(RequirePeerGroups::explain)?;
+        *group = requested;
+    }
+    Ok(())
 }
 
 pub(super) fn check_group(group: Option<&str>) -> Result<(), RpcError> {
