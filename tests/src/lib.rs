@@ -17,7 +17,7 @@
 //! - `quick_start` runs the documented set-up commands on six hosts, and `outbound` those of a site
 //!   behind a firewall.
 //! - `failover` kills the leaders of two peered clusters under traffic.
-//! - `browser`, `clients`, `ecosystem`, `lint` and `promtool` drive external programs.
+//! - `browser`, `clients`, `ecosystem`, `lint`, `opentofu` and `promtool` drive external programs.
 //! - `prerequisite` skips a test that the machine cannot run.
 
 pub use project;
@@ -47,6 +47,7 @@ pub mod mirror;
 pub mod namespace;
 pub mod notice;
 pub mod openssl;
+pub mod opentofu;
 pub mod outbound;
 pub mod peers;
 pub mod poll;
