@@ -8,6 +8,7 @@ use serde_json::json;
 use syntax::shell::quoted;
 
 use super::{network, settings};
+use crate::client::ClientError;
 use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
@@ -67,15 +68,19 @@ impl Subcommand for Login {
         let path = tokens.login_path().display().to_string();
         if outcome.step(true, format!("Save a management token for 12 hours in {path}")) {
             let user = ["SUDO_USER", "USER"].iter().find_map(|it| call.environment.variable(it));
-            let login = ServerLogin::new(&key, user.unwrap_or("administrator"), wall_clock());
+            let user = user.unwrap_or("administrator");
             let flags = ClientFlags {
                 address: Some(address.to_string()),
                 ignores_saved_token: true,
                 ..ClientFlags::default()
             };
             let client = call.client(&flags)?;
-            let request = client.put("/v1/cluster/login").json(&json!(login));
-            let issued: Issued = request.fetch().await.context("Error logging in")?;
+            let log_in = async |key: &Secret<String>| {
+                let login = ServerLogin::new(key, user, wall_clock());
+                client.put("/v1/cluster/login").json(&json!(login)).fetch::<Issued>().await
+            };
+            let issued = with_current_key(&key, || read_key(&host).ok().flatten(), log_in).await;
+            let issued = issued.context("Error logging in")?;
             let secret = Secret::new(issued.secret_id);
             tokens.save_login(&secret, &host, address, issued.expiration_time)?;
             let tenancy = troubleshoot::commands::tenancy_flags("", "");
@@ -91,12 +96,29 @@ impl Subcommand for Login {
     }
 }
 
+/// Sends a request, and repeats it once if it is denied because the server has renewed its key
+/// since `key` was read.
+async fn with_current_key<T>(
+    key: &Secret<String>,
+    read_again: impl FnOnce() -> Option<Secret<String>>,
+    send: impl AsyncFn(&Secret<String>) -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let result = send(key).await;
+    if matches!(result, Err(ClientError::Status { code: 403, .. }))
+        && let Some(renewed) = read_again().filter(|current| !current.constant_time_eq(key))
+    {
+        return send(&renewed).await;
+    }
+    result
+}
+
+fn read_key(host: &Host) -> Result<Option<Secret<String>>, Failure> {
+    Ok(SetupFile::Certificate.directory(host).read(SERVER_FILE)?.map(Secret::new))
+}
+
 /// Returns the layout of this host's server, and the contents of its key's file.
 fn find_server(environment: &Environment) -> Result<(Host, Secret<String>), Failure> {
-    let with_key = |host: Host| {
-        let key = SetupFile::Certificate.directory(&host).read(SERVER_FILE)?;
-        Ok::<_, Failure>(key.map(|key| (host, Secret::new(key))))
-    };
+    let with_key = |host: Host| Ok::<_, Failure>(read_key(&host)?.map(|key| (host, key)));
     // A server in the foreground takes precedence, because the packaged layout needs root.
     if let Ok(Some(found)) = Host::detect(environment, true).and_then(with_key) {
         return Ok(found);
@@ -109,4 +131,34 @@ fn find_server(environment: &Environment) -> Result<(Host, Secret<String>), Fail
              user that ran `consul cluster init` or `join` there",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn denied_login_is_repeated_once_if_the_key_has_changed() {
+        // The key in the file afterwards, the status for keys other than `new`, and the attempts.
+        for (stored, code, expected) in [
+            (Some("new"), 403, "old new"),
+            (Some("newer"), 403, "old newer"),
+            (Some("old"), 403, "old"),
+            (None, 403, "old"),
+            (Some("new"), 500, "old"),
+        ] {
+            let sent = RefCell::new(Vec::new());
+            let send = async |key: &Secret<String>| {
+                sent.borrow_mut().push(key.expose().clone());
+                let denial = ClientError::Status { code, body: String::new() };
+                if key.expose() == "new" { Ok(()) } else { Err(denial) }
+            };
+            let read_again = || stored.map(|key| Secret::new(key.to_owned()));
+            let result = with_current_key(&Secret::new("old".to_owned()), read_again, send).await;
+            assert_eq!(sent.borrow().join(" "), expected);
+            assert_eq!(result.is_ok(), expected == "old new");
+        }
+    }
 }
