@@ -308,8 +308,9 @@ impl ScopeResolver<'_> {
             return Err(sourced_name.source.bad_request(problem));
         }
         let name = model::sanitize_name(&name);
+        let hint = sourced_name.map(|it| it.source.peer_hint(&name)).unwrap_or_default();
         let problem = format!(
-            "partition \"{name}\" does not exist; create it with: consul partition create -name {name}"
+            "partition \"{name}\" does not exist; {hint}create it with: consul partition create -name {name}"
         );
         Err(match sourced_name {
             Some(sourced_name) => sourced_name.source.bad_request(&problem),
@@ -373,8 +374,9 @@ impl ScopeResolver<'_> {
             return Ok(tenancy);
         }
         let namespace = model::sanitize_name(namespace);
+        let hint = source.peer_hint(&namespace);
         Err(source.bad_request(&format!(
-            "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace} -partition {partition}"
+            "namespace \"{namespace}\" does not exist in partition {partition:?}; {hint}create it with: consul namespace create -name {namespace} -partition {partition}"
         )))
     }
 }

@@ -50,6 +50,25 @@ impl NameSource {
         }
     }
 
+    /// Returns the words before the advice to create the partition or namespace `name`. In the name
+    /// of a service that may be at a peer, it is more often a peer without its prefix.
+    pub(crate) fn peer_hint(self, name: &str) -> String {
+        match self {
+            Self::Query("source" | "destination") => {
+                format!("if {name} is a peer, write peer:{name}/SERVICE; otherwise ")
+            }
+            Self::Body("SourceNS" | "SourcePartition") => {
+                format!(
+                    "if {name} is a peer, write peer:{name}/SERVICE or set SourcePeer; otherwise "
+                )
+            }
+            Self::Body("DestinationNS" | "DestinationPartition") => {
+                format!("if {name} is a peer, create the intention in that cluster; otherwise ")
+            }
+            _ => String::new(),
+        }
+    }
+
     /// Returns a 400 error that names this source.
     pub(crate) fn bad_request(self, problem: &str) -> HttpError {
         let (kind, name) = self.kind_and_name();

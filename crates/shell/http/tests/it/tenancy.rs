@@ -152,6 +152,11 @@ async fn rejects_conflicting_or_unknown_tenancy() {
         &cluster.get("/v1/catalog/nodes?partition=*").await,
         &["specify a single partition"],
     );
+    for query in ["source=acme/web&destination=api", "source=acme/shop/web&destination=api"] {
+        let checked = cluster.get(&format!("/v1/connect/intentions/check?{query}")).await;
+        assert_rejected(&checked, &["write peer:acme/SERVICE; otherwise create it"]);
+    }
+    assert!(!header.body.contains("peer"), "{header:?}");
     let hint = "consul namespace create -name a -partition team";
     assert_rejected(
         &cluster.get("/v1/kv/x?partition=team&ns=a").await,
