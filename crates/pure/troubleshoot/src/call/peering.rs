@@ -61,7 +61,10 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
             None if facts.names.is_empty() => {
                 finding.fix("Create it with `consul peering generate-token` or `establish`.")
             }
-            None => finding.fix("List the peers with `consul peering list`."),
+            None => finding.fix(
+                "Create it with `consul peering generate-token` or `establish`, or find its name \
+                 with `consul peering list`.",
+            ),
         };
     };
     let summary = format!("the peering with {peer} is {state}");

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use mesh::plan::UpstreamError;
 use model::{
     Elapsed, Timestamp,
     mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus},
@@ -71,7 +72,16 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     let is_new = |warning: &&String| {
         status.problem.as_ref() != Some(*warning) && !findings[0].evidence.contains(warning)
     };
-    let warnings: Vec<String> = status.warnings.iter().filter(is_new).cloned().collect();
+    // A status carries its warnings as text.
+    let no_peering = UpstreamError::UnknownPeer.to_string();
+    let (without_peering, warnings): (Vec<String>, Vec<String>) =
+        status.warnings.iter().filter(is_new).cloned().partition(|it| it.ends_with(&no_peering));
+    if !without_peering.is_empty() {
+        let summary = format!("{} refers to a peer that has no peering", facts.subject);
+        let finding = Finding::new(Code::ProxyUnsupported, summary).evidence_lines(without_peering);
+        let advice = "Create the peering, or correct the peer's name. The proxy needs no restart.";
+        findings.push(finding.fix(advice));
+    }
     if !warnings.is_empty() {
         let summary = format!("{} has settings that do not take effect", facts.subject);
         let finding = Finding::new(Code::ProxyUnsupported, summary);
@@ -335,6 +345,15 @@ mod tests {
         let [closed, other] = [Code::ProxyClosed, Code::ProxyUnsupported].map(|it| it.advice());
         let details: Vec<_> = findings.flat_map(|one| one.details()).collect();
         assert_eq!(details, ["closed", closed.as_str(), "other", other.as_str()]);
+    }
+
+    #[test]
+    fn missing_peering_is_not_blamed_on_the_proxy() {
+        let warnings = vec![format!("db at peer east: {}", UpstreamError::UnknownPeer)];
+        let status = ProxyStatus { warnings, ..in_state(ConfigState::Current) };
+        let findings = evaluate(&facts(&status), NOW);
+        assert_eq!(findings.len(), 2);
+        assert!(findings[0].advice().unwrap().starts_with("Create the peering"), "{findings:?}");
     }
 
     #[test]
