@@ -45,9 +45,11 @@ mod terminating_gateway;
 
 mod altered;
 mod chain_budget;
+pub mod difference;
 mod entries;
 mod entry_tenancy;
 mod hash;
+pub mod history;
 mod ignored;
 pub mod permissions;
 mod status;
