@@ -18,6 +18,6 @@ pub use batch::{Batch, Report, is_wait, response_failure};
 pub use dialogue::Dialogue;
 pub use flow::{PROBE_USER_AGENT, caller};
 pub use histogram::Histogram;
-pub use history::{Histories, Observation, Survey};
+pub use history::{Histories, Observation, PairUse, RecentPairs, Survey};
 pub use stall::{Baseline, BodyKind, MIN_WAIT, PROMPT_TIME, STALL_TIME};
 pub use window::Window;

@@ -57,7 +57,7 @@ use model::{
     acl::{Authorizer, Required},
     agent::ScopedId,
     mesh::{
-        history::PairHistory,
+        history::{KnownPair, PairHistory},
         proxy_status::ReportedStatus,
         traffic::{FlowEnd, Traffic},
     },
@@ -327,6 +327,12 @@ pub trait LeaderView {
     /// hour. It is accurate to about a minute, and is not filtered by ACLs.
     fn last_success_age(&self, _source: &FlowEnd, _destination: &FlowEnd) -> Option<Duration> {
         None
+    }
+
+    /// Returns the pairs of a partition that had a successful call in the last hour. They are not
+    /// filtered by ACLs.
+    fn known_pairs(&self, _partition: &str) -> Vec<KnownPair> {
+        Vec::new()
     }
 
     /// Returns the last hour of each pair that has `service` at one end. It is not filtered by

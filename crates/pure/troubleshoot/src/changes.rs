@@ -3,10 +3,12 @@
 //! The lines have the reader's permissions, so they must not be sent to a peer, or shown to a token
 //! on whose behalf an agent reads.
 
+mod suspects;
+
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 use model::{
-    NodeName, Scope, Str, Timestamp,
+    CheckServiceNode, NodeName, Scope, Str, Tenancy, Timestamp,
     acl::{Authorizer, Required},
     change::{Action, Change, NOT_RECORDING, ObjectKind},
     mesh::traffic::FlowEnd,
@@ -21,7 +23,13 @@ use state::{
     },
 };
 
-use crate::{observed::Pair, report::Finding};
+pub use self::suspects::Suspects;
+use crate::{
+    commands::{self, Command},
+    links::ROUTING_KINDS,
+    observed::Pair,
+    report::{Code, Finding},
+};
 
 /// Maximum number of lines for one call.
 const MAX_LINES: usize = 3;
@@ -50,14 +58,16 @@ pub struct PathChanges {
     pub source: Option<FlowEnd>,
     pub destination: FlowEnd,
     pub first_failure: Timestamp,
+    /// A server of release 0.6.0 ignores it.
+    #[serde(default, skip_serializing_if = "Suspects::is_all")]
+    pub suspects: Suspects,
 }
 
 impl Query for PathChanges {
     type Output = Vec<String>;
 
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Vec<String> {
-        let Self { datacenter, source, destination, first_failure } = self;
-        before_failure(reader, datacenter, source.as_ref(), destination, *first_failure)
+        self.describe(reader, &self.before_failure(reader))
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
@@ -77,43 +87,107 @@ impl Query for PathChanges {
     }
 }
 
-/// Adds the changes before the start of `finding`, if that is known, to its evidence.
+impl PathChanges {
+    fn at(&self, offset: i64) -> Timestamp {
+        Timestamp(self.first_failure.0.saturating_add(offset))
+    }
+
+    /// Returns the suspected changes of `period`, oldest first.
+    fn during(&self, reader: &Reader<'_>, period: &RangeInclusive<Timestamp>) -> Vec<Change> {
+        let Self { datacenter, source, destination, suspects, .. } = self;
+        let changes = on_path(reader, datacenter, source.as_ref(), destination, period);
+        changes.into_iter().filter(|it| suspects.include(it)).collect()
+    }
+
+    /// Returns the last changes up to the first failure, newest first.
+    fn before_failure(&self, reader: &Reader<'_>) -> Vec<Change> {
+        let changes = self.during(reader, &(self.at(-MAX_AGE_NANOS)..=self.at(TOLERANCE_NANOS)));
+        let (mut listed, later): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|it| it.time <= self.first_failure);
+        // These may be reactions to the failure, so they must not displace the last earlier change.
+        listed.extend(later.into_iter().take(MAX_LINES - 1));
+        listed.into_iter().rev().take(MAX_LINES).collect()
+    }
+
+    fn describe(&self, reader: &Reader<'_>, changes: &[Change]) -> Vec<String> {
+        if self.suspects != Suspects::Nothing && !state::changes::is_recording(reader.store()) {
+            return vec![NOT_RECORDING.to_owned()];
+        }
+        let line = |change: &Change| {
+            let is_close = change.time > self.at(-TOLERANCE_NANOS);
+            let note = if is_close { " (within seconds of the first failure)" } else { "" };
+            format!("Changed at {change}{note}")
+        };
+        changes.iter().map(line).collect()
+    }
+}
+
+/// Cites the changes before the start of `finding`, if that is known.
 pub(crate) fn with_changes(
-    finding: Finding,
+    mut finding: Finding,
     requester: &Reader<'_>,
     datacenter: &Str,
     (source, destination): &Pair,
 ) -> Finding {
-    let (Some(since), Some(destination)) = (finding.since, destination) else { return finding };
-    let lines = before_failure(requester, datacenter, source.as_ref(), destination, since);
-    finding.evidence_lines(lines)
+    if let (Some(since), Some(destination)) = (finding.since, destination) {
+        cite(&mut finding, requester, datacenter, (since, source.as_ref(), destination));
+    }
+    finding
 }
 
-/// Describes the last changes on the path of a call up to `first_failure`, newest first. It scans
-/// the record, so a report must limit the number of its calls.
-pub(crate) fn before_failure(
+/// Adds the changes that may have caused `finding` to its evidence, and the way to undo the last
+/// edit of a config entry to its remedy. It scans the record, so a report must limit the number of
+/// its calls.
+pub(crate) fn cite(
+    finding: &mut Finding,
     reader: &Reader<'_>,
     datacenter: &Str,
-    source: Option<&FlowEnd>,
-    destination: &FlowEnd,
-    first_failure: Timestamp,
-) -> Vec<String> {
-    if !state::changes::is_recording(reader.store()) {
-        return vec![NOT_RECORDING.to_owned()];
-    }
-    let at = |offset: i64| Timestamp(first_failure.0.saturating_add(offset));
-    let period = at(-MAX_AGE_NANOS)..=at(TOLERANCE_NANOS);
-    let changes = on_path(reader, datacenter, source, destination, &period);
-    let (mut listed, later): (Vec<_>, Vec<_>) =
-        changes.iter().partition(|it| it.time <= first_failure);
-    // These may be reactions to the failure, so they must not displace the last earlier change.
-    listed.extend(later.into_iter().take(MAX_LINES - 1));
-    let line = |change: &Change| {
-        let is_close = change.time > at(-TOLERANCE_NANOS);
-        let note = if is_close { " (within seconds of the first failure)" } else { "" };
-        format!("Changed at {change}{note}")
+    (since, source, destination): (Timestamp, Option<&FlowEnd>, &FlowEnd),
+) {
+    let query = PathChanges {
+        datacenter: datacenter.clone(),
+        source: source.cloned(),
+        destination: destination.clone(),
+        first_failure: since,
+        suspects: Suspects::of(finding),
     };
-    listed.into_iter().rev().take(MAX_LINES).map(line).collect()
+    let changes = if finding.code == Code::TrafficEnded {
+        // This finding begins with the last call, so its cause follows its start.
+        let later = query.during(reader, &(query.at(-TOLERANCE_NANOS)..=Timestamp(i64::MAX)));
+        let first: Vec<_> = later.into_iter().take(MAX_LINES).rev().collect();
+        finding.evidence.extend(first.iter().map(|change| format!("Changed at {change}")));
+        first
+    } else {
+        let earlier = query.before_failure(reader);
+        finding.evidence.extend(query.describe(reader, &earlier));
+        earlier
+    };
+    let has_earlier_version = |change: &&Change| {
+        matches!(change.kind, ObjectKind::ConfigEntry | ObjectKind::Intentions)
+            && matches!(change.action, Action::Updated | Action::Deleted)
+            && !change.truncated
+    };
+    // An ended call names its own entry, unless it was another one that changed.
+    let advice = finding.advice().unwrap_or_default();
+    let undo = |change: &Change| undo_advice(&change.tenancy(), &change.subkind, &change.name);
+    let sentences: Vec<String> = changes.iter().filter(has_earlier_version).map(undo).collect();
+    if let Some(newest) = sentences.first()
+        && !sentences.iter().any(|it| advice.contains(it.as_str()))
+    {
+        format!("{advice} {newest}").trim_start().clone_into(&mut finding.remedy.text);
+    }
+}
+
+/// Returns the sentence that tells how to find and undo a change to a config entry. It is no step
+/// of a remedy, because only the operator can tell whether the last change is the wrong one.
+pub(crate) fn undo_advice(tenancy: &Tenancy, kind: &str, name: &str) -> String {
+    let scope = commands::Scope::new(&tenancy.partition, &tenancy.namespace);
+    let history = Command::ConfigHistory { scope, kind, name };
+    let rollback = Command::RollBackConfig { scope, kind, name };
+    format!(
+        "If a change to {kind} {name} in this cluster is the cause, `{history}` shows it, and \
+         `{rollback}` undoes the latest change; add -version for an earlier one."
+    )
 }
 
 /// Returns the readable changes of `period` on the path of a call, oldest first.
@@ -126,20 +200,54 @@ pub fn on_path(
 ) -> BTreeSet<Change> {
     let path = Path::read(reader, datacenter, source, destination);
     let is_wanted = |it: &Change| period.contains(&it.time) && path.includes(reader, it);
-    let partitions: BTreeSet<&Str> = path.ends.iter().map(|end| &end.partition).collect();
-
-    partitions.into_iter().flat_map(|it| visible_changes(reader, it, &is_wanted)).collect()
+    path.partitions().iter().flat_map(|it| visible_changes(reader, it, &is_wanted)).collect()
 }
 
 struct Path {
-    /// The source, the destination, the targets of its chain and their terminating gateways.
-    ends: Vec<FlowEnd>,
-    /// Partition and folded name of each node with an instance, proxy or gateway of the call.
+    /// The destination, the targets of its chain and their terminating gateways.
+    callees: Vec<FlowEnd>,
+    source: Option<FlowEnd>,
+    /// The nodes and services of the callees' instances and proxies, and of the mesh gateways.
+    serving: Instances,
+    /// The same for the source.
+    calling: Instances,
+    /// The partitions that the call enters from a peer or from another partition.
+    exporters: BTreeSet<Str>,
+    /// `true` if the call goes to a peer.
+    is_imported: bool,
+}
+
+#[derive(Default)]
+struct Instances {
+    /// Partition and folded name of each node.
     nodes: BTreeSet<(Str, NodeName)>,
-    /// Namespace and service name of those instances, proxies and gateways.
+    /// Namespace and name of each service.
     services: BTreeSet<(Str, model::ServiceName)>,
-    /// `true` if the call leaves a partition, so that exports and mesh gateways matter.
-    is_exported: bool,
+}
+
+impl Instances {
+    fn add(&mut self, partition: &Str, rows: &[CheckServiceNode]) {
+        let instances = rows.iter().map(|row| &row.service);
+        self.services.extend(instances.map(|it| (it.namespace.clone(), it.service.clone())));
+        self.nodes.extend(rows.iter().map(|row| (partition.clone(), row.node.node.folded())));
+    }
+
+    fn add_service(&mut self, reader: &Reader<'_>, end: &FlowEnd) {
+        for connect in [false, true] {
+            let rows = reader.query_unfiltered(&ServiceQuery {
+                scope: Scope::local(&end.partition),
+                namespace: end.service.namespace.clone(),
+                name: end.service.name.clone(),
+                connect,
+                tags: Vec::new(),
+            });
+            self.add(&end.partition, &rows);
+        }
+    }
+
+    fn has_node_of(&self, change: &Change) -> bool {
+        self.nodes.contains(&(change.partition.clone(), NodeName::of(&change.node).folded()))
+    }
 }
 
 impl Path {
@@ -160,17 +268,17 @@ impl Path {
                 })
         };
         let home = &destination.partition;
-        let mut ends = vec![destination.clone()];
+        let mut callees = vec![destination.clone()];
         if may_expand(destination)
             && let Some(chain) = export_chain(reader, home, &destination.service, datacenter)
         {
-            ends.extend(chain.targets.values().map(|target| {
+            callees.extend(chain.targets.values().map(|target| {
                 let partition = if target.peer.is_local() { &target.partition } else { home };
                 FlowEnd::new(&target.peer, partition, &target.namespace, &target.service)
             }));
         }
         let mut gateways = Vec::new();
-        for end in ends.iter().filter(|&end| may_expand(end)) {
+        for end in callees.iter().filter(|&end| may_expand(end)) {
             for row in terminating_gateways(reader, &end.partition, &end.service) {
                 let gateway = &row.service;
                 gateways.push(FlowEnd::new(
@@ -181,173 +289,91 @@ impl Path {
                 ));
             }
         }
-        ends.extend(gateways.into_iter().chain(source.cloned()));
-        ends.sort();
-        ends.dedup();
-        let is_exported = ends.iter().any(|end| !end.peer.is_local() || end.partition != *home);
-        let mut nodes = BTreeSet::new();
-        let mut services = BTreeSet::new();
-        for end in &ends {
-            let scope = Scope::local(&end.partition);
-            let mut rows =
-                if is_exported { reader.mesh_gateways(&end.partition) } else { Vec::new() };
-            for connect in [false, true].into_iter().filter(|_| may_expand(end)) {
-                rows.extend(reader.query_unfiltered(&ServiceQuery {
-                    scope: scope.clone(),
-                    namespace: end.service.namespace.clone(),
-                    name: end.service.name.clone(),
-                    connect,
-                    tags: Vec::new(),
-                }));
-            }
-            let instances = rows.iter().map(|row| &row.service);
-            services.extend(instances.map(|it| (it.namespace.clone(), it.service.clone())));
-            nodes.extend(rows.iter().map(|row| (end.partition.clone(), row.node.node.folded())));
+        callees.extend(gateways);
+        callees.sort();
+        callees.dedup();
+        let origin = source.unwrap_or(destination);
+        let is_from_peer = source.is_some_and(|it| !it.peer.is_local());
+        let entered = callees
+            .iter()
+            .filter(|it| it.peer.is_local() && (is_from_peer || it.partition != origin.partition));
+        let mut path = Self {
+            exporters: entered.map(|it| it.partition.clone()).collect(),
+            is_imported: callees.iter().any(|it| !it.peer.is_local()),
+            source: source.cloned(),
+            serving: Instances::default(),
+            calling: Instances::default(),
+            callees,
+        };
+        for end in path.callees.iter().filter(|&end| may_expand(end)) {
+            path.serving.add_service(reader, end);
         }
-        Self { ends, nodes, services, is_exported }
+        if let Some(source) = source.filter(|&end| may_expand(end)) {
+            path.calling.add_service(reader, source);
+        }
+        if path.leaves_partition() {
+            for partition in path.partitions() {
+                path.serving.add(&partition, &reader.mesh_gateways(&partition));
+            }
+        }
+        path
+    }
+
+    fn leaves_partition(&self) -> bool {
+        self.is_imported || !self.exporters.is_empty()
+    }
+
+    fn partitions(&self) -> BTreeSet<Str> {
+        self.callees.iter().chain(&self.source).map(|end| end.partition.clone()).collect()
     }
 
     fn includes(&self, reader: &Reader<'_>, change: &Change) -> bool {
-        let mut ends = self.ends.iter().filter(|end| end.partition == change.partition);
-        let is_on_node = || {
-            self.nodes.contains(&(change.partition.clone(), NodeName::of(&change.node).folded()))
+        let is_here = |end: &&FlowEnd| end.partition == change.partition;
+        let is_about = |end: &FlowEnd| {
+            if end.peer.is_local() {
+                changes_service(change, &end.service.namespace, &end.service.name)
+            } else {
+                changes_peer(reader, change, &end.peer)
+            }
         };
+        let mut callees = self.callees.iter().filter(is_here);
         match (&change.kind, &*change.subkind) {
-            (ObjectKind::Ca | ObjectKind::Cluster, _)
-            | (ObjectKind::ConfigEntry, "proxy-defaults" | "mesh" | "jwt-provider") => true,
-            (ObjectKind::ImportQuota, _)
-            | (ObjectKind::Gateway, "mesh-gateway")
-            | (ObjectKind::ConfigEntry, "exported-services" | "sameness-group") => self.is_exported,
+            // The agents' CA certifies no proxy.
+            (ObjectKind::Ca, _) => &*change.name != "agent",
+            (ObjectKind::Cluster, _) | (ObjectKind::ConfigEntry, "proxy-defaults" | "mesh") => true,
+            (ObjectKind::ImportQuota, _) => self.is_imported,
+            (ObjectKind::Gateway, "mesh-gateway") => self.leaves_partition(),
+            (ObjectKind::ConfigEntry, "exported-services") => {
+                self.exporters.contains(&change.partition)
+            }
+            // An upstream that names a peer has no discovery chain here.
+            (ObjectKind::ConfigEntry, "sameness-group") => {
+                self.leaves_partition() && callees.any(|it| it.peer.is_local())
+            }
+            (ObjectKind::ConfigEntry, "jwt-provider") => callees.any(|it| it.peer.is_local()),
             // The instances of a removed host are gone, so it may have been on any path.
-            (ObjectKind::Host, _) => change.action == Action::Removed || is_on_node(),
+            (ObjectKind::Host, _) => {
+                change.action == Action::Removed
+                    || self.serving.has_node_of(change)
+                    || self.calling.has_node_of(change)
+            }
+            // A service in maintenance still makes calls.
             (ObjectKind::Maintenance, _) => {
-                let mut services = self.services.iter();
-                is_on_node()
+                let mut services = self.serving.services.iter();
+                self.serving.has_node_of(change)
                     && (change.name.is_empty()
                         || services.any(|it| changes_service(change, &it.0, &it.1)))
             }
-            _ => ends.any(|end| {
-                if end.peer.is_local() {
-                    changes_service(change, &end.service.namespace, &end.service.name)
-                } else {
-                    changes_peer(reader, change, &end.peer)
-                }
-            }),
+            // These apply to the calls that a service gets, and not to those that it makes.
+            (kind, subkind)
+                if *kind == ObjectKind::Intentions || ROUTING_KINDS.contains(&subkind) =>
+            {
+                callees.any(is_about)
+            }
+            _ => callees.chain(self.source.iter().filter(is_here)).any(is_about),
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use model::{
-        ConfigEntry, QualifiedName, Tenancy,
-        acl::{DefaultPolicy, Rules},
-    };
-    use serde_json::{Value, json};
-    use state::{Envelope, FORMAT, Reply, RequestId};
-
-    use super::*;
-
-    /// Applies a command ten seconds after the previous one.
-    fn apply(store: &mut Store, command: Value) {
-        let index = store.index() + 1;
-        let command = serde_json::from_value(command).unwrap();
-        let request_id = RequestId(index, 1);
-        let envelope = Envelope { format: FORMAT, now: index * 10_000, request_id, command };
-        let reply = store.apply(index, &envelope).reply;
-        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
-    }
-
-    fn lines(store: &Store, second: u64) -> Vec<String> {
-        lines_for(&Reader::new(store), second)
-    }
-
-    fn lines_for(reader: &Reader<'_>, second: u64) -> Vec<String> {
-        let service = QualifiedName::in_default_namespace("api");
-        let api = FlowEnd { partition: "default".into(), service, peer: "".into() };
-        let time = Timestamp::from_millis(second * 1_000);
-        before_failure(reader, &"dc1".into(), None, &api, time)
-    }
-
-    #[test]
-    fn path_has_only_its_own_hosts_gateways_and_peers() {
-        let mut store = Store::default();
-        apply(&mut store, json!({"RaiseApplyVersion": {"version": state::APPLY_VERSION}}));
-        let register = json!({"Register": {
-            "scope": Scope::default(), "node": {"Node": "a", "Address": "192.0.2.1"},
-            "service": {"ID": "web", "Service": "web"},
-        }});
-        apply(&mut store, register);
-        let invite = json!({"PeeringGenerate": {
-            "peering": {"peering": {"ID": "1", "Name": "east"}, "manual_addresses": []},
-            "establishment": "s", "group": "shops",
-        }});
-        apply(&mut store, invite);
-        let reader = Reader::new(&store);
-        let end = |peer: &str, name: &str| FlowEnd::new(&peer.into(), "default", "default", name);
-        let paths = ["", "east"].map(|peer| {
-            Path::read(&reader, &"dc1".into(), Some(&end("", "web")), &end(peer, "api"))
-        });
-        let change = |kind: ObjectKind, name: &str, node: &str| {
-            Change::new(kind, name, Action::Updated).within("default", "default").on_node(node)
-        };
-        let gateway = change(ObjectKind::Gateway, "gw", "b");
-        let (both, peered, neither) = ([true, true], [false, true], [false, false]);
-        for (change, expected) in [
-            (change(ObjectKind::Host, "", "A"), both),
-            (change(ObjectKind::Host, "", "b"), neither),
-            (Change { action: Action::Removed, ..change(ObjectKind::Host, "", "b") }, both),
-            (change(ObjectKind::Maintenance, "", "a"), both),
-            (change(ObjectKind::Maintenance, "", "b"), neither),
-            (change(ObjectKind::Maintenance, "web", "a"), both),
-            (change(ObjectKind::Maintenance, "unrelated", "a"), neither),
-            (Change::new(ObjectKind::Ca, "mesh", Action::Rotated), both),
-            (Change { subkind: "mesh-gateway".into(), ..gateway.clone() }, peered),
-            (Change { subkind: "api-gateway".into(), ..gateway }, neither),
-            (change(ObjectKind::Peering, "east", ""), peered),
-            (change(ObjectKind::Terms, "east", ""), peered),
-            (change(ObjectKind::Terms, "east", "").within("team", ""), neither),
-            (change(ObjectKind::Terms, "west", ""), neither),
-            (change(ObjectKind::Terms, "group:shops", ""), peered),
-            (change(ObjectKind::Terms, "group:banks", ""), neither),
-        ] {
-            let included = paths.each_ref().map(|path| path.includes(&reader, &change));
-            assert_eq!(included, expected, "{change}");
-        }
-    }
-
-    #[test]
-    fn lists_only_recent_changes_on_the_path_before_the_failure() {
-        let mut store = Store::default();
-        assert_eq!(lines(&store, 1), [NOT_RECORDING]);
-        apply(&mut store, json!({"RaiseApplyVersion": {"version": state::APPLY_VERSION}}));
-        for raw in [
-            json!({"Kind": "proxy-defaults", "Name": "global"}),
-            json!({"Kind": "service-defaults", "Name": "v2"}),
-            json!({"Kind": "service-defaults", "Name": "unrelated"}),
-            json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "v2"}}),
-        ] {
-            let mut entry = ConfigEntry::decode(&raw).unwrap();
-            entry.set_tenancy(&Tenancy::default());
-            entry.normalize().unwrap();
-            let put = json!({"tenancy": Tenancy::default(), "entry": entry});
-            apply(&mut store, json!({"ConfigPut": put}));
-        }
-        let expected = [
-            "Changed at 1970-01-01T00:00:30Z: service-defaults v2 created",
-            "Changed at 1970-01-01T00:00:20Z: proxy-defaults global created",
-        ];
-        assert_eq!(lines(&store, 44), expected);
-        assert!(lines(&store, 55)[0].ends_with("service-resolver api created"));
-        for second in [47, 53] {
-            assert!(lines(&store, second)[0].contains("api created (within seconds"));
-        }
-        // Neither the entry of a hidden service appears, nor the target of its redirect.
-        let rules = Rules::parse(r#"service "v2" { policy = "read" }"#).unwrap();
-        let requester = Requester(Some(Arc::new(Authorizer::new(rules, DefaultPolicy::Deny))));
-        let reader = requester.reader(&store);
-        assert!(!lines_for(&reader, 55).concat().contains("service-"));
-        assert!(!reader.filtered_by_acls());
-        assert!(lines(&store, 100_000).is_empty());
-    }
-}
+mod tests;

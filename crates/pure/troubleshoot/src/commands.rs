@@ -115,6 +115,17 @@ pub enum Command<'a> {
         kind: &'a str,
         name: &'a str,
     },
+    ConfigHistory {
+        scope: Scope<'a>,
+        kind: &'a str,
+        name: &'a str,
+    },
+    /// Writes the entry's previous version.
+    RollBackConfig {
+        scope: Scope<'a>,
+        kind: &'a str,
+        name: &'a str,
+    },
     /// Writes the entry only if it still has `index`, which is 0 for a new one.
     WriteConfig {
         scope: Scope<'a>,
@@ -258,6 +269,12 @@ impl fmt::Display for Command<'_> {
             }
             Self::ReadConfig { scope, kind, name } => {
                 format!("config read{scope} -kind {} -name {}", quoted(kind), quoted(name))
+            }
+            Self::ConfigHistory { scope, kind, name } => {
+                format!("config history -kind {} -name {}{scope}", quoted(kind), quoted(name))
+            }
+            Self::RollBackConfig { scope, kind, name } => {
+                format!("config rollback -kind {} -name {}{scope}", quoted(kind), quoted(name))
             }
             Self::WriteConfig { scope, json, index } => {
                 write!(f, "printf %s {} | ", quoted(json))?;

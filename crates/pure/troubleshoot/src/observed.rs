@@ -96,6 +96,13 @@ pub fn may_read(reader: &Reader<'_>, FlowEnd { partition, service, peer }: &Flow
     })
 }
 
+/// Returns `true` if the caller may read every node, because a history sums the proxies of all.
+pub(crate) fn may_read_history(reader: &Reader<'_>, partition: &Str) -> bool {
+    let tenancy = Tenancy::of_partition(partition);
+    let nodes = Permission { resource: Resource::Node, access: Read, names: Names::Every, tenancy };
+    is_allowed(reader, |acl| acl.allows(&nodes))
+}
+
 /// Returns read access to every service and node of a partition.
 pub fn catalog_permissions(partition: &Str) -> Required {
     let every = |resource| {

@@ -3,6 +3,8 @@
 //! Up to four proxies see one call. Their flows are grouped by pair, and [`assess`] takes the
 //! figures from the first hop that saw it, so no call is counted twice.
 
+mod called;
+mod ended;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,8 @@ use state::{
     query::{KeyListPolicy, LeaderView, Query},
 };
 
-pub use self::verdict::Verdict;
+use self::ended::Ended;
+pub use self::{called::CalledNames, verdict::Verdict};
 use crate::{
     call::StoredPaths,
     changes::with_changes,
@@ -241,7 +244,8 @@ impl Targets {
     }
 }
 
-/// Query for the pairs of services with recent calls, those with the worst state first.
+/// Query for the pairs of services with recent calls, or with calls that a change has ended. Those
+/// with the worst state are first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct TrafficQuery {
@@ -359,6 +363,37 @@ impl PairTraffic {
         })
     }
 
+    /// Describes a pair without figures, because those of its last calls would look like success.
+    fn ended(pair: Pair, Ended { finding, is_http, last_call_age }: Ended) -> Self {
+        let (source, destination) = &pair;
+        let is_inbound = source.as_ref().is_some_and(|it| !it.peer.is_local());
+        Self {
+            source: source.as_ref().map(ToString::to_string),
+            destination: destination.as_ref().map(ToString::to_string),
+            status: finding.status,
+            state: FlowState::Idle,
+            summary: finding.summary.clone(),
+            measured_at: if is_inbound { Hop::Destination } else { Hop::Source },
+            is_http,
+            calls: 0,
+            failures: BTreeMap::new(),
+            calls_per_second: 0.0,
+            success: None,
+            latency_microseconds: None,
+            last_call_seconds: last_call_age.as_secs(),
+            reason: None,
+            failed_at: None,
+            finding: Some(finding),
+            blind_spots: None,
+            ends: pair,
+        }
+    }
+
+    /// Returns `true` if the pair is listed because this cluster no longer allows its calls.
+    pub fn has_ended(&self) -> bool {
+        self.finding.as_ref().is_some_and(|it| it.code == Code::TrafficEnded)
+    }
+
     /// Returns the finding with the names of the pair in front of its summary.
     pub fn to_finding(&self) -> Finding {
         let bare = || Finding::new(Code::Traffic, &*self.summary).with_status(self.status);
@@ -396,6 +431,8 @@ impl Query for TrafficQuery {
         let all = PairFlows::read(reader, leader, &self.partition, &self.datacenter);
         let selected = all.pairs().filter(|it| self.selects(it));
         let mut verdicts: Vec<_> = selected.map(|pair| all.verdict(reader, leader, pair)).collect();
+        let ended = ended::read(reader, leader, self, (&all, &verdicts));
+        verdicts.retain(|it| !ended.contains_key(&it.pair));
         let without_reply = verdicts.iter().filter(|it| it.lacks_peer_reply).count();
         let known =
             verdicts.iter().filter(|it| it.pair.0.is_some() && it.assessment.cause.is_some());
@@ -433,7 +470,7 @@ impl Query for TrafficQuery {
         });
         verdicts.sort_by_key(|it| std::cmp::Reverse(it.status().severity()));
         let mut paths = StoredPaths::default();
-        let omitted_pairs = verdicts.len().saturating_sub(MAX_PAIRS);
+        let omitted_pairs = (verdicts.len() + ended.len()).saturating_sub(MAX_PAIRS);
         let rows = verdicts.into_iter().take(MAX_PAIRS).enumerate().filter_map(|(index, it)| {
             let finding = match it.status() {
                 Status::Ok => None,
@@ -448,8 +485,17 @@ impl Query for TrafficQuery {
             };
             PairTraffic::new(it, finding)
         });
+        let mut pairs: Vec<PairTraffic> = rows.collect();
+        pairs.extend(ended.into_iter().enumerate().map(|(index, (pair, mut it))| {
+            if index < MAX_EXPLAINED && self.lists_changes {
+                it.finding = with_changes(it.finding, reader, &self.datacenter, &pair);
+            }
+            PairTraffic::ended(pair, it)
+        }));
+        pairs.sort_by_key(|it| std::cmp::Reverse(it.status.severity()));
+        pairs.truncate(MAX_PAIRS);
         TrafficList {
-            pairs: rows.collect(),
+            pairs,
             omitted_pairs,
             pairs_without_peer_reply: u32::try_from(without_reply).unwrap_or(u32::MAX),
             proxies: all.proxies,

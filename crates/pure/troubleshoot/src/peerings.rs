@@ -222,7 +222,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         if is_ok { Verdict::Ok } else { Verdict::Impaired }
     });
     // An unused group fails no call by itself, so it follows the findings about calls.
-    group::add_findings(&reader, input.overview, &mut found);
+    group::add_findings(&reader, input.overview, peering, &mut found);
     // Put the caveat in the summary, because the details of a peering without findings are printed
     // only on request.
     let caveat = calls.caveat.filter(|_| verdict == Verdict::Ok && found.inconclusive.is_empty());

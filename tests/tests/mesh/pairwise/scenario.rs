@@ -62,7 +62,8 @@ pub(super) fn run(case: Case) {
     system.change_intentions(Open::Web);
     steps.begin("check the health and the diagnosis after the event");
     // The denial of calls that recently succeeded counts as a fault.
-    system.check_health_and_diagnosis(&["inbound.denied", "intention.denied", "intention.missing"]);
+    let denials = ["inbound.denied", "intention.denied", "intention.missing", "traffic.ended"];
+    system.check_health_and_diagnosis(&denials);
     system.workloads.assert_no_rejections();
     steps.begin("kill a sidecar");
     system.workloads.check_dead_sidecar(&system.east.cluster);

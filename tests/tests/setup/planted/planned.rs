@@ -4,7 +4,7 @@ use product_tests::hosts::{self, Host, TIMEOUT};
 use product_tests::poll;
 
 use super::cluster::{Cluster, call, wait_for_calls};
-use super::{API, Scenario, WEB};
+use super::{API, DOCTOR, PEERED_WEB, Scenario, WEB};
 
 /// Requires exit code 0 at the first attempt, as a deployment would.
 #[track_caller]
@@ -111,6 +111,8 @@ fn finding_lists_the_change_that_preceded_the_failure() {
         let changes: Vec<_> = lines.filter(|line| line.starts_with("Changed at ")).collect();
         assert!(changes[0].contains(change), "{finding}");
         assert!(!changes.concat().contains("unrelated"), "{finding}");
+        let rollback = "consul config rollback -kind service-intentions -name api";
+        assert!(finding["Remedy"].as_str().unwrap().contains(rollback), "{finding}");
 
         for report in
             ["troubleshoot traffic -format=json", "troubleshoot call -format=json web api"]
@@ -131,5 +133,36 @@ fn finding_lists_the_change_that_preceded_the_failure() {
         // A host's token lacks acl:read.
         let finding = Scenario { reader: Some(web), ..calls }.diagnose("Summary", "intention");
         assert!(!finding.to_string().contains("by token"), "{finding}");
+    });
+}
+
+#[test]
+fn exporter_warns_of_the_calls_that_its_change_ended_until_the_rollback() {
+    hosts::test(|network| {
+        let east = Cluster::create(network, "east", &["api"]);
+        let west = Cluster::create(network, "west", &["web"]);
+        let (api, web) = (&east.clients[0], &west.clients[0]);
+        api.serve(9001);
+        api.start(&format!("{API} -protocol http")).wait_ready();
+        east.accept(&west, "-export api -allow web");
+        web.start(PEERED_WEB).wait_ready();
+        wait_for_calls(web, 9001);
+
+        east.write_config(
+            r#"Kind = "exported-services" Name = "default"
+            Services = [{ Name = "reports", Consumers = [{ Peer = "west" }] }]"#,
+        );
+        let doctor = east.as_operator(DOCTOR);
+        let traffic = east.as_operator("consul troubleshoot traffic");
+        let report = east.server.wait_for_finding(&doctor, 0, "traffic.ended", "peer:west/web");
+        assert!(report.contains("exported-services default updated"), "{report}");
+        let table = east.server.ok(&traffic);
+        assert!(table.contains("WARNING") && !table.contains("100.0%"), "{table}");
+
+        let rollback = report.split('`').find(|it| it.starts_with("consul config rollback"));
+        east.operate(rollback.unwrap());
+        assert!(!east.server.run(&doctor).stdout.contains("traffic.ended"));
+        assert!(!east.server.run(&traffic).stdout.contains("no longer"));
+        wait_for_calls(web, 9001);
     });
 }

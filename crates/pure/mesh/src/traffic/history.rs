@@ -1,17 +1,21 @@
 //! The last hour of calls of each pair of services, in bounded memory.
 
+mod recent;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
 use model::{
-    Str,
+    QualifiedName, Str,
     mesh::{
-        history::{LENGTH, PairHistory, STEP, STEPS, Sample},
+        history::{KnownPair, LENGTH, PairHistory, STEP, STEPS, Sample},
         traffic::FlowEnd,
     },
 };
+
+pub use self::recent::{PairUse, RecentPairs};
 
 /// Maximum size of all histories, in bytes. It holds about 10,000 pairs.
 const MAX_BYTES: usize = 16 << 20;
@@ -23,9 +27,11 @@ const ENTRY_BYTES: usize = 600;
 pub struct Observation {
     pub source: FlowEnd,
     pub destination: Option<FlowEnd>,
+    /// See [`KnownPair::called`].
+    pub called: Option<QualifiedName>,
     pub is_http: bool,
     pub sample: Sample,
-    /// Time since the last call, if a recent one neither failed nor got a 4xx status.
+    /// Time since the last success, if a recent call neither failed nor got a 4xx status.
     pub success_age: Option<Duration>,
 }
 
@@ -43,6 +49,8 @@ pub struct Survey {
 pub struct Histories {
     pairs: BTreeMap<Key, Entry>,
     bytes: usize,
+    /// The last time at which a pair was evicted or left out for lack of memory.
+    lost_at: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +63,7 @@ struct Key {
 
 #[derive(Debug)]
 struct Entry {
+    called: Option<QualifiedName>,
     is_http: bool,
     /// [`STEPS`] samples, of which the last belongs to `step`.
     samples: VecDeque<Option<Sample>>,
@@ -93,7 +102,13 @@ impl Key {
 impl Entry {
     fn new(now: Duration) -> Self {
         let samples = vec![None; STEPS].into();
-        Self { is_http: false, samples, step: step_of(now), seen_at: now, success: None }
+        let step = step_of(now);
+        Self { called: None, is_http: false, samples, step, seen_at: now, success: None }
+    }
+
+    fn success_age(&self, now: Duration) -> Option<Duration> {
+        let (at, age) = self.success?;
+        Some(now.saturating_sub(at).saturating_add(age)).filter(|age| *age < LENGTH)
     }
 
     fn elapsed_steps(&self, now: Duration) -> usize {
@@ -155,6 +170,9 @@ impl Histories {
         // A new pair evicts those that have been idle longest, and never one that has calls.
         idle.sort_by_key(|(seen_at, _)| std::cmp::Reverse(*seen_at));
         for (key, seen) in unknown {
+            if self.bytes + key.bytes() > MAX_BYTES {
+                self.lost_at = Some(now);
+            }
             while self.bytes + key.bytes() > MAX_BYTES
                 && let Some((_, evicted)) = idle.pop()
             {
@@ -193,10 +211,27 @@ impl Histories {
                 source: folded(source),
                 destination: Some(folded(destination)),
             };
-            let (at, age) = self.pairs.get(&key)?.success?;
-            Some(now.saturating_sub(at).saturating_add(age))
+            self.pairs.get(&key)?.success_age(now)
         });
-        ages.min().filter(|age| *age < LENGTH)
+        ages.min()
+    }
+
+    /// Returns the pairs whose successful calls the proxies of `partition` have reported.
+    pub fn known_pairs(&self, partition: &str, now: Duration) -> Vec<KnownPair> {
+        let known = |(key, entry): (&Key, &Entry)| {
+            Some(KnownPair {
+                success_age: entry.success_age(now)?,
+                source: key.source.clone(),
+                destination: key.destination.clone()?,
+                called: entry.called.clone(),
+                is_http: entry.is_http,
+            })
+        };
+        self.pairs
+            .iter()
+            .filter(|(key, _)| *key.partition == *partition)
+            .filter_map(known)
+            .collect()
     }
 
     /// Returns the histories of the pairs that have `service` at one end, as the proxies of its
@@ -224,6 +259,7 @@ impl Histories {
 
 fn observe(entry: &mut Entry, seen: &Observation, now: Duration) {
     entry.is_http = seen.is_http;
+    entry.called = seen.called.clone().or_else(|| entry.called.take());
     entry.seen_at = now;
     entry.success = seen.success_age.map(|age| (now, age)).or(entry.success);
     entry.add(seen.sample, now);
@@ -241,6 +277,7 @@ mod tests {
         Observation {
             source: end("web"),
             destination: Some(end(destination)),
+            called: Some(end(destination).service),
             is_http: true,
             sample: Sample::new(1.0, 60, failed, Some(900)),
             success_age: (failed < 60).then_some(Duration::ZERO),
@@ -276,6 +313,16 @@ mod tests {
         record(&mut all, vec![calls("api", 60)], &[], STEP * 9);
         assert_eq!(age(&all, STEP * 10), Some(STEP * 9));
         assert_eq!(age(&all, STEP + LENGTH), None);
+    }
+
+    #[test]
+    fn known_pair_has_succeeded_and_keeps_its_called_name() {
+        let mut all = Histories::default();
+        record(&mut all, vec![calls("api", 0), calls("db", 60)], &[], Duration::ZERO);
+        record(&mut all, vec![Observation { called: None, ..calls("api", 60) }], &[], STEP);
+        let [api] = all.known_pairs("default", STEP * 2).try_into().unwrap();
+        assert_eq!((api.called, api.success_age), (Some(end("api").service), STEP * 2));
+        assert_eq!(all.known_pairs("team", STEP * 2), []);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::FlowEnd;
+use crate::QualifiedName;
 
 /// Time that one sample covers.
 pub const STEP: Duration = Duration::from_secs(60);
@@ -31,6 +32,19 @@ pub struct PairHistory {
     /// [`STEPS`] samples, oldest first. `None` is a step about which nothing is known, whereas a
     /// step without calls has a sample of zeros.
     pub samples: Vec<Option<Sample>>,
+}
+
+/// A pair of services with a successful call in the last hour. The names are case-folded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownPair {
+    pub source: FlowEnd,
+    pub destination: FlowEnd,
+    /// The name that the source calls, which is another if the destination is only a target of its
+    /// discovery chain. `None` if it is another, but unknown.
+    pub called: Option<QualifiedName>,
+    pub is_http: bool,
+    /// Time since the last successful call. It is accurate to about a minute.
+    pub success_age: Duration,
 }
 
 impl Sample {

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::harm::{Basis, ProxyUsage, is_independent_of_gateways, key_of};
 use crate::{
     call::root_cause,
-    changes::before_failure,
+    changes::cite,
     cluster::list_names,
     peerings::PeeringFault,
     proxies::ProxyReport,
@@ -430,15 +430,15 @@ impl Causes {
             cause.finding.absorb("Also", &finding);
             return;
         }
+        let is_closed = matches!(finding.code, Code::TermsSuspended | Code::TermsEnded);
         let mut cause = Cause::new(finding, Some(basis));
         // Calls outlast a stream, so a cause that the destination has named stays on its own.
         let is_effect = |it: &Cause| {
-            let is_specific =
-                is_at_destination(&it.finding) || it.finding.code.group() == Group::Sidecar;
-            is_down
-                && it.finding.code.group() != Group::Terms
-                && !is_specific
-                && it.calls.iter().all(crosses)
+            let code = &it.finding.code;
+            let is_specific = is_at_destination(&it.finding)
+                || matches!(code.group(), Group::Sidecar | Group::Terms);
+            let explains = if *code == Code::TrafficEnded { is_closed } else { is_down };
+            explains && !is_specific && it.calls.iter().all(crosses)
         };
         let (effects, others): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.groups).into_iter().partition(is_effect);
@@ -479,9 +479,8 @@ impl Causes {
             });
             Some((finding, starts.min()?))
         });
-        for (finding, (since, source, destination)) in dated.take(MAX_WITH_CHANGES) {
-            let lines = before_failure(requester, datacenter, source, destination, since);
-            finding.evidence.extend(lines);
+        for (finding, first_call) in dated.take(MAX_WITH_CHANGES) {
+            cite(finding, requester, datacenter, first_call);
         }
     }
 

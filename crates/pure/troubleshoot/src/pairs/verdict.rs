@@ -287,6 +287,6 @@ impl Verdict<'_> {
     }
 }
 
-fn is_denied(flow: &Flow) -> bool {
+pub(super) fn is_denied(flow: &Flow) -> bool {
     flow.latest.failed_for(Reason::Denied) > 0
 }

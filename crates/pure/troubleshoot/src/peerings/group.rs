@@ -2,7 +2,8 @@
 
 use model::{
     Str,
-    peering::{Diagnosis, Finding, Peering, Verdict},
+    peering::{Diagnosis, Finding, GROUP_META_KEY, Peering, Verdict, group_in_meta},
+    sanitize_name,
 };
 use state::{Reader, peer_groups};
 
@@ -17,10 +18,27 @@ use crate::{
     report::{Code, Finding as Hop, Status},
 };
 
-/// Warns of a membership without effect, which a misspelled name causes.
-pub(super) fn add_findings(reader: &Reader<'_>, overview: &Overview, found: &mut Findings<'_>) {
-    let partition = found.context.partition;
-    if let Some(group) = peer_groups::group_of(reader, partition, found.context.peer)
+/// Warns of a membership that contradicts the peering's `Meta`, and of one without effect, which a
+/// misspelled name causes.
+pub(super) fn add_findings(
+    reader: &Reader<'_>,
+    overview: &Overview,
+    peering: &Peering,
+    found: &mut Findings<'_>,
+) {
+    let membership = peer_groups::group_of(reader, &peering.partition, &peering.name);
+    if let Some(named) = group_in_meta(&peering.meta)
+        && peering.state.is_live()
+        && membership.as_ref() != Some(named)
+    {
+        let actual =
+            membership.as_ref().map_or_else(|| "no group".into(), |it| format!("group:{it}"));
+        let named = sanitize_name(named);
+        let summary =
+            format!("its Meta key {GROUP_META_KEY} is \"{named}\", but it is in {actual}");
+        found.add_coded(&Hop::new(Code::PeeringGroupMeta, summary), false);
+    }
+    if let Some(group) = membership
         && overview.unused_groups.contains(&group)
     {
         let summary = format!("it is in group:{group}, which no export, intention or terms name");

@@ -19,7 +19,7 @@ use state::{
 use troubleshoot::{
     observed::may_read,
     pairs::{PairTraffic, TrafficQuery},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
     topology::{self, Call, Links, Origin, ServiceRef},
 };
 
@@ -95,18 +95,17 @@ impl PageTraffic {
         };
         let end = |name: &Str| FlowEnd::new(&page.location.peer, partition, namespace, name);
         let mut service = None;
-        match (&page.topic, &page.dialog) {
-            (PageKind::Overview | PageKind::Services | PageKind::Mesh(MeshPage::Topology), _) => {}
-            (
-                PageKind::Service { name } | PageKind::Mesh(MeshPage::ServiceTopology { name }),
-                _,
-            ) => {
+        match &page.topic {
+            PageKind::Overview | PageKind::Services | PageKind::Mesh(MeshPage::Topology) => {}
+            PageKind::Service { name } | PageKind::Mesh(MeshPage::ServiceTopology { name }) => {
                 query.service = name.clone();
                 service = Some(end(name));
             }
-            (PageKind::Peer { name, .. }, Some(Dialog::Delete(_)))
-            | (PageKind::Peers, Some(Dialog::Delete(name))) => {
-                // A peering serves every namespace of its partition.
+            // An agent of 0.6.0 has no preview, and lists these calls before it deletes a peering.
+            PageKind::Peer { .. } | PageKind::Peers => {
+                let Some(Dialog::Delete(listed)) = &page.dialog else { return None };
+                let name =
+                    if let PageKind::Peer { name, .. } = &page.topic { name } else { listed };
                 query.namespace = "".into();
                 query.peer = name.clone();
             }
@@ -315,7 +314,9 @@ fn by_service(pairs: &[PairRow]) -> Vec<(FlowEnd, ServiceCalls)> {
                 || "Unmatched calls".to_owned(),
                 |other| format!("Calls {preposition} {other}"),
             );
+            let has_ended = pair.finding.as_ref().is_some_and(|it| it.code == Code::TrafficEnded);
             match pair.recent?.0 {
+                Status::Warning if has_ended => Some((Status::Warning, calls + " have ended")),
                 Status::Broken => Some((Status::Broken, calls + " fail")),
                 Status::Warning => Some((Status::Warning, calls + " are degraded")),
                 Status::Unknown if other.is_some() => {

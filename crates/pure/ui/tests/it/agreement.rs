@@ -5,6 +5,7 @@
 
 mod codes;
 mod edges;
+mod ended;
 mod traffic;
 
 use std::sync::Arc;

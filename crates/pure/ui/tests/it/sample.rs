@@ -8,7 +8,7 @@ use model::{
     acl::{Authorizer, DefaultPolicy, Rules},
     agent::ScopedId,
     catalog::Registration,
-    mesh::history::PairHistory,
+    mesh::history::{KnownPair, PairHistory},
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
     mesh::traffic::{Flow, FlowEnd, Traffic},
     peering::{Freshness, LiveStatus as Stream, StoredPeering, TunnelRole},
@@ -41,6 +41,7 @@ pub(crate) struct SampleCluster {
     /// The recent calls of the proxies that report them, by proxy ID.
     pub(crate) flows: BTreeMap<String, Vec<Flow>>,
     pub(crate) histories: Vec<PairHistory>,
+    pub(crate) known_pairs: Vec<KnownPair>,
     /// The reply of every peer to every inquiry.
     pub(crate) peer_reply: Option<Arc<[u8]>>,
 }
@@ -69,6 +70,10 @@ impl query::LeaderView for SampleCluster {
 
     fn proxy_traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
         Some(Traffic { flows: self.flows.get(&*proxy.service.id)?.clone(), ..Traffic::default() })
+    }
+
+    fn known_pairs(&self, _: &str) -> Vec<KnownPair> {
+        self.known_pairs.clone()
     }
 
     fn histories(&self, service: &FlowEnd) -> Vec<PairHistory> {
@@ -105,6 +110,7 @@ impl SampleCluster {
             proxies: BTreeMap::new(),
             flows: BTreeMap::new(),
             histories: Vec::new(),
+            known_pairs: Vec::new(),
             peer_reply: None,
         }
     }

@@ -5,12 +5,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use mesh::traffic::{Histories, Observation, Survey};
+use mesh::traffic::{Histories, Observation, RecentPairs, Survey};
 use metrics::{CacheSize, Metrics};
 use model::{
     CheckServiceNode, Timestamp,
     mesh::{
-        history::{PairHistory, Sample},
+        history::{KnownPair, PairHistory, Sample},
         proxy_status::ReportedStatus,
         traffic::{FlowEnd, Traffic, WINDOW},
     },
@@ -22,7 +22,7 @@ use state::{
     Reader,
     query::{LeaderView, PartitionList, has_proxies},
 };
-use troubleshoot::pairs::{PairFlows, Verdict};
+use troubleshoot::pairs::{CalledNames, PairFlows, Verdict};
 
 use super::ProxyStatuses;
 
@@ -52,6 +52,14 @@ impl History {
 
     pub(crate) fn last_success_age(&self, from: &FlowEnd, to: &FlowEnd) -> Option<Duration> {
         self.pairs.lock().last_success_age(from, to, self.now())
+    }
+
+    pub(crate) fn recent_pairs(&self) -> RecentPairs {
+        self.pairs.lock().recent_pairs(self.now())
+    }
+
+    pub(crate) fn known_pairs(&self, partition: &str) -> Vec<KnownPair> {
+        self.pairs.lock().known_pairs(partition, self.now())
     }
 
     pub(crate) fn of_service(&self, service: &FlowEnd) -> Vec<PairHistory> {
@@ -97,25 +105,32 @@ pub(super) fn sample(statuses: &ProxyStatuses) {
         let datacenter = &statuses.replica.options().datacenter;
         let all = PairFlows::read(&reader, &reports, &partition.name, datacenter);
         let verdicts = all.pairs().map(|pair| all.verdict(&reader, &reports, pair));
-        let pairs = verdicts.filter_map(observation).collect();
+        let names = CalledNames::read(&reader, &all);
+        let pairs = verdicts.filter_map(|it| observation(it, &names)).collect();
         surveys.insert(partition.name.clone(), Survey { pairs, unreported: all.unreported });
     }
     history.pairs.lock().record(&surveys, history.now());
 }
 
 /// Returns `None` for a pair without a known source, or without current figures.
-fn observation(verdict: Verdict<'_>) -> Option<Observation> {
+fn observation(verdict: Verdict<'_>, names: &CalledNames<'_>) -> Option<Observation> {
     let Verdict { pair, assessment: found, .. } = verdict;
     let age = found.last_call_age.filter(|age| *age < WINDOW && found.stale_node.is_none())?;
     let failed = found.recent.failed();
+    let called = names.of(&pair);
     let source = pair.0?;
     let has_success = failed.saturating_add(found.recent.client_errors) < found.recent.calls;
+    // If the latest calls have all failed, the last success precedes the first failure.
+    let is_cut_off = found.latest.failed() >= found.latest.calls;
+    let outage = found.failures.filter(|it| is_cut_off && !it.is_intermittent);
+    let outage_age = outage.map(|it| it.start_age);
     let p95 = found.latency.map(|latency| latency.p95);
     Some(Observation {
         source,
         destination: pair.1,
+        called,
         is_http: found.is_http,
         sample: Sample::new(found.rate, found.recent.calls, failed, p95),
-        success_age: has_success.then_some(age),
+        success_age: has_success.then(|| outage_age.map_or(age, |it| it.clamp(age, WINDOW))),
     })
 }

@@ -15,7 +15,7 @@ use model::{
     acl::Authorizer,
     agent::ScopedId,
     mesh::{
-        history::PairHistory,
+        history::{KnownPair, PairHistory},
         proxy_status::ReportedStatus,
         traffic::{FlowEnd, Traffic},
     },
@@ -182,6 +182,10 @@ impl LeaderView for Overlay {
 
     fn last_success_age(&self, source: &FlowEnd, destination: &FlowEnd) -> Option<Duration> {
         self.proxies.history.last_success_age(source, destination)
+    }
+
+    fn known_pairs(&self, partition: &str) -> Vec<KnownPair> {
+        self.proxies.history.known_pairs(partition)
     }
 
     fn histories(&self, service: &FlowEnd) -> Vec<PairHistory> {

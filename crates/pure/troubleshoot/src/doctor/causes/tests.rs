@@ -492,3 +492,18 @@ fn frozen_instances_with_a_failover_are_a_named_warning_until_calls_fail() {
         assert_eq!([Status::of(&mesh), Status::of(&agents)], [expected; 2]);
     }
 }
+
+#[test]
+fn ended_calls_belong_to_a_suspension_but_not_to_a_lost_stream() {
+    let report = |code: Code, is_down: bool| {
+        let finding = Finding::new(Code::TrafficEnded, "ended");
+        let mut causes = group(&[], vec![Call { finding, ..failing("east/web", "api") }]);
+        causes.merge(0);
+        causes.add_peering(PeeringFault::new(&"east".into(), Finding::new(code, ""), is_down));
+        describe(causes)
+    };
+    let suspended = report(Code::TermsSuspended, false);
+    assert_eq!(suspended, ["WARNING terms.suspended: Affects peer:east/web -> api."]);
+    let lost = report(Code::PeeringDisconnected, true);
+    assert_eq!(lost[1..], ["WARNING traffic.ended: Affects peer:east/web -> api."]);
+}

@@ -360,6 +360,25 @@ fn remedies_name_the_group_only_for_inherited_terms() {
 }
 
 #[test]
+fn meta_that_names_another_group_is_a_warning() {
+    let mut hub = Fixture::upgraded();
+    let meta = json!({model::peering::GROUP_META_KEY: "shops"});
+    let row = json!({"ID": "c", "Name": "acme", "State": "PENDING", "Meta": meta});
+    hub.apply(&json!({"PeeringGenerate": {"peering": {"peering": row}, "establishment": "u"}}));
+    for group in ["shops", "banks"] {
+        hub.set_terms(&format!("group:{group}"), json!({"Imports": []}));
+    }
+    let warning = |hub: &Fixture| finding(&hub.connected("acme"));
+    let outside = warning(&hub).unwrap();
+    assert_eq!((outside.code.as_str(), outside.status), ("peering.group-meta", Status::Warning));
+    assert!(outside.summary.ends_with("\"shops\", but it is in no group"), "{outside:?}");
+    hub.apply(&json!({"PeerGroupPut": {"partition": "default", "name": "acme", "group": "banks"}}));
+    assert!(warning(&hub).unwrap().summary.ends_with("but it is in group:banks"));
+    hub.apply(&json!({"PeerGroupPut": {"partition": "default", "name": "acme", "group": "shops"}}));
+    assert_eq!(warning(&hub), None);
+}
+
+#[test]
 fn group_without_members_is_a_warning_and_no_unknown_peer() {
     let mut hub = Fixture::upgraded();
     hub.set_terms("group:a", json!({"Imports": []}));

@@ -28,7 +28,7 @@ use tokio::{
 };
 use troubleshoot::{
     call::{CallReport, CallRequest, Stopped, Target, source},
-    changes::PathChanges,
+    changes::{PathChanges, Suspects},
     report::{Code, Finding},
 };
 
@@ -84,11 +84,16 @@ pub fn troubleshoot_call<'a>(
 async fn add_changes(agent: &Agent, caller: &Caller, request: &CallRequest, hops: &mut [Finding]) {
     let dated = hops.iter_mut().rev().find_map(|hop| Some((hop.since?, hop)));
     let Some((first_failure, hop)) = dated else { return };
+    let suspects = Suspects::of(hop);
+    if suspects == Suspects::Nothing {
+        return;
+    }
     let query = PathChanges {
         datacenter: agent.startup_config().node.datacenter.as_str().into(),
         source: Some(request.source_target().flow_end()),
         destination: request.destination.flow_end(),
         first_failure,
+        suspects,
     };
     let read = timeout(CHANGES_TIMEOUT, agent.cluster().query(caller, &query, ReadOptions::STALE));
     let lines: Vec<String> = match read.await {

@@ -40,7 +40,7 @@ impl Subcommand for Traffic {
         about: &[
             "List each pair of services with calls in the last minute, as their sidecars and \
              gateways report them. A pair's status is based on its latest calls, not on the whole \
-             minute. All namespaces are listed unless one is given.",
+             minute. A pair whose calls a change has ended stays for 15 minutes. All namespaces are listed unless one is given.",
             "$ consul troubleshoot traffic -service api",
             "The exit code is 0 if no pair fails, 1 if one does, 2 if the command could not run, \
              and 3 if none fails but a status is unknown or calls may be missing.",
@@ -194,6 +194,7 @@ fn format_row(pair: &PairTraffic) -> [String; 10] {
     let latency = pair.latency_microseconds;
     let earlier = pair.failures.iter().max_by_key(|(_, count)| **count);
     let earlier = earlier.map(|(reason, _)| format!("{reason} (earlier)"));
+    let ended = pair.has_ended().then(|| "no longer allowed".to_owned());
     [
         pair.source.as_deref().unwrap_or(UNKNOWN).to_owned(),
         pair.destination.as_deref().unwrap_or(UNKNOWN).to_owned(),
@@ -205,6 +206,6 @@ fn format_row(pair: &PairTraffic) -> [String; 10] {
         millis(latency.map(|it| it.p95)),
         millis(latency.map(|it| it.p99)),
         format!("{} s ago", pair.last_call_seconds),
-        or_dash(pair.reason.map(|reason| reason.to_string()).or(earlier)),
+        or_dash(pair.reason.map(|reason| reason.to_string()).or(earlier).or(ended)),
     ]
 }

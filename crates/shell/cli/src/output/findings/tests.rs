@@ -117,6 +117,8 @@ fn every_typed_command_parses() {
         Allow { source, destination: source },
         ListConfig { scope, kind: name },
         ReadConfig { scope: both, kind: name, name },
+        ConfigHistory { scope: both, kind: name, name },
+        RollBackConfig { scope: both, kind: name, name },
         WriteConfig { scope: both, json: name, index: 1 },
         CreatePolicy { scope: both, name, rules: name },
         CreateToken { scope: both, services: &services, policy: name },

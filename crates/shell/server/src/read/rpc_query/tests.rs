@@ -160,6 +160,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
         source: None,
         destination: model::mesh::traffic::FlowEnd::new(&"east".into(), "default", "default", "db"),
         first_failure: Timestamp(1),
+        suspects: troubleshoot::changes::Suspects::All,
     });
     checker.check(PeeringTermsGet { partition: default_name(), name: peer() });
     checker.check(PeerGroupGet { partition: default_name(), name: "group:shops".into() });
