@@ -155,6 +155,13 @@ async fn trace(
         if findings.is_empty() && is_partial {
             return vec![without_peers_side(client, source, upstream).await];
         }
+        let (rules, mut others): (Vec<_>, Vec<_>) =
+            findings.iter().cloned().partition(is_request_rule);
+        if !rules.is_empty() && Status::of(&others).exit_code() == 0 {
+            let rules = Vec::from_iter(rules.into_iter().map(|it| it.summary));
+            others.push(connected(source, upstream, &rules.join(", and ")));
+            return others;
+        }
         if findings.is_empty() {
             return vec![Finding::new(Code::Upstream, format!("{name} can call {destination}"))];
         }
@@ -169,20 +176,37 @@ async fn trace(
 /// peer. That proves access only to a TCP service, which closes a denied connection. An HTTP
 /// service may still deny each request.
 async fn without_peers_side(client: &Client, source: FullName<'_>, upstream: &Upstream) -> Finding {
-    let name = source.name;
-    let destination = upstream.destination();
     let request = client.get(&format!("/v1/health/connect/{}", upstream.destination_name));
     let request = request.override_query("ns", &upstream.destination_namespace);
     let instances = request.query("peer", &upstream.destination_peer).fetch::<Vec<Value>>().await;
     let is_tcp = |it: &Value| it["Service"]["Connect"]["PeerMeta"]["Protocol"] == "tcp";
-    let finding = if instances.is_ok_and(|all| !all.is_empty() && all.iter().all(is_tcp)) {
-        Finding::new(
-            Code::Upstream,
-            format!("{destination} accepted a test connection from {name}"),
+    if !instances.is_ok_and(|all| !all.is_empty() && all.iter().all(is_tcp)) {
+        return connected(source, upstream, "the peer's intentions decide each request");
+    }
+    let summary =
+        format!("{} accepted a test connection from {}", upstream.destination(), source.name);
+    Finding::new(Code::Upstream, summary)
+        .fix("Check the peer's intentions.")
+        .command(command(source, upstream))
+}
+
+/// Returns `true` for a rule that is in order, but whose effect only a request would show.
+fn is_request_rule(finding: &Finding) -> bool {
+    finding.status == Status::Unknown
+        && matches!(
+            finding.code,
+            Code::IntentionL7
+                | Code::IntentionJwt
+                | Code::ExtensionInbound
+                | Code::ExtensionOutbound
         )
-    } else {
-        let summary = format!("{destination} accepts connections, but may deny {name}'s requests");
-        Finding::new(Code::UpstreamUnknown, summary)
-    };
-    finding.fix("Check the peer's intentions.").command(command(source, upstream))
+}
+
+/// Reports an HTTP upstream whose path works, and claims nothing about its requests. Starting a
+/// sidecar must not send one, because the application would act on it.
+fn connected(source: FullName<'_>, upstream: &Upstream, caveat: &str) -> Finding {
+    let summary = format!("{} can connect to {}; {caveat}", source.name, upstream.destination());
+    Finding::new(Code::Upstream, summary)
+        .fix("To test a request, add -path / to the trace.")
+        .command(command(source, upstream))
 }
