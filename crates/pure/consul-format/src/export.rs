@@ -196,6 +196,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::HistoryPartitions
         | TableId::FormerGroups
         | TableId::Changes
+        | TableId::ConfigHistory
         | TableId::AgentCa
         | TableId::GossipKeyring
         | TableId::PendingRoutes

@@ -15,6 +15,7 @@ pub(crate) mod catalog;
 pub mod changes;
 mod checks;
 mod config;
+pub(crate) mod config_history;
 mod config_rows;
 mod config_validation;
 mod coordinates;
@@ -74,14 +75,14 @@ pub use import::MAX_IMPORT_BYTES;
 pub use import_budget::MAX_PEER_BYTES;
 
 use self::{
-    awaited_nodes::force_leave, peering::put_trust_bundle, tenancy::put_partition,
-    transaction::Transaction,
+    acl::put_namespace_with_policy as put_namespace, awaited_nodes::force_leave,
+    peering::put_trust_bundle, tenancy::put_partition, transaction::Transaction,
 };
 use crate::{
     Annotations, ApplyError, Command, Envelope, Reply, Store, TableId,
     apply_version::{
-        CHANGES_VERSION, FORMER_GROUPS_VERSION, PARTITION_SHARES_VERSION, PEER_GROUPS_VERSION,
-        PEERING_HISTORY_VERSION, REMOVALS_VERSION, VIRTUAL_IPS_VERSION,
+        CHANGES_VERSION, CONFIG_HISTORY_VERSION, FORMER_GROUPS_VERSION, PARTITION_SHARES_VERSION,
+        PEER_GROUPS_VERSION, PEERING_HISTORY_VERSION, REMOVALS_VERSION, VIRTUAL_IPS_VERSION,
     },
     feed::record_changes,
     feed_history::Histories,
@@ -134,6 +135,7 @@ impl Store {
                 let before = before.as_ref().filter(|_| !validates_before_writing);
                 let accessor = annotations.accessor.as_ref();
                 changes::record(&mut transaction, &envelope.command, before, accessor);
+                config_history::record(&mut transaction, &envelope.command, before);
             });
         let Transaction { mut touched, mut added, .. } = transaction;
         let applied = match result {
@@ -220,6 +222,9 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::ConfigDelete { tenancy, kind, name, cas } => {
             config::delete(tx, tenancy, kind, name, *cas)
         }
+        Command::ConfigHistoryPurge { tenancy, kind, name } => {
+            Ok(config_history::purge(tx, tenancy, kind, name))
+        }
         Command::VirtualAddressesPut { tenancy, service, addresses } => {
             virtual_addresses::put_manual_addresses(tx, tenancy, service, addresses)
         }
@@ -229,9 +234,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::PartitionPut { partition, create } => put_partition(tx, partition, *create),
         Command::PartitionDelete { name } => tenancy::delete_partition(tx, name),
-        Command::NamespacePut { namespace, create } => {
-            acl::put_namespace_with_policy(tx, namespace, *create)
-        }
+        Command::NamespacePut { namespace, create } => put_namespace(tx, namespace, *create),
         Command::NamespaceDelete { tenancy } => tenancy::delete_namespace(tx, tenancy),
         Command::TenancyCleanup { partition, namespace } => {
             Ok(tenancy_cleanup::run_step(tx, partition, namespace.as_deref()))
@@ -336,6 +339,7 @@ const fn is_on_all_servers(table: TableId, version: u32) -> bool {
         TableId::Changes => version >= CHANGES_VERSION,
         TableId::HistoryPartitions => version >= PARTITION_SHARES_VERSION,
         TableId::FormerGroups => version >= FORMER_GROUPS_VERSION,
+        TableId::ConfigHistory => version >= CONFIG_HISTORY_VERSION,
         _ => true,
     }
 }

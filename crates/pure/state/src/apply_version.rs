@@ -72,6 +72,9 @@ pub(crate) const PARTITION_SHARES_VERSION: u32 = 11;
 /// First version that records the group of a member whose peering ends.
 pub(crate) const FORMER_GROUPS_VERSION: u32 = 11;
 
+/// First version that saves the config entries that a command replaces.
+pub const CONFIG_HISTORY_VERSION: u32 = 11;
+
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
 
@@ -247,6 +250,7 @@ commands! {
     PeeringTunnel since 9,
     CompareState since 9,
     PeerGroupPut since 10,
+    ConfigHistoryPurge since 11,
 }
 
 impl Command {

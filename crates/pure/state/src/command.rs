@@ -114,6 +114,8 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
+    /// Erases the saved versions of a config entry. Replies `Bool(false)` if there are none.
+    ConfigHistoryPurge { tenancy: Tenancy, kind: Str, name: Str },
     /// Completes the pending check of a route. Replies `Bool(false)` if the route has changed.
     RouteVerdictPut {
         tenancy: Tenancy,

@@ -2,7 +2,7 @@
 
 use crate::{
     Store,
-    apply::{changes, tombstones},
+    apply::{changes, config_history, tombstones},
     table::Table,
 };
 
@@ -35,10 +35,11 @@ impl HistorySize {
 }
 
 /// Returns the size of each kind of history in `store`.
-pub fn history_sizes(store: &Store) -> [HistorySize; 11] {
+pub fn history_sizes(store: &Store) -> [HistorySize; 12] {
     let (replies, reply_bytes) = store.replies.size();
     let groups = store.feed.groups.len();
     let feed_bytes = groups * GROUP_BYTES + store.feed.capacity * CHANGE_BYTES;
+    let (versions, version_bytes) = config_history::size(store);
     let deleted = tombstones::count(store);
     [
         HistorySize { name: "tombstones", entries: deleted, bytes: tombstones::bytes(store) },
@@ -49,6 +50,7 @@ pub fn history_sizes(store: &Store) -> [HistorySize; 11] {
             entries: changes::count(store),
             bytes: changes::bytes(store),
         },
+        HistorySize { name: "config_history", entries: versions, bytes: version_bytes as usize },
         HistorySize::of_table("lock_delays", &store.lock_delays, 0),
         HistorySize::of_table("free_virtual_ips", &store.free_virtual_addresses, 0),
         HistorySize::of_table("reserved_names", &store.reserved_names, 0),

@@ -26,6 +26,7 @@ mod batch;
 mod catalog;
 mod changes;
 mod config;
+mod config_history;
 mod coordinate;
 mod denied_hosts;
 mod filter;
@@ -71,6 +72,7 @@ pub use self::{
     catalog::*,
     changes::*,
     config::*,
+    config_history::*,
     coordinate::*,
     denied_hosts::*,
     filter::{AclFilter, Filter},

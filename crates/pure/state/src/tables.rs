@@ -183,6 +183,8 @@ macro_rules! tables {
             history_partitions: HistoryPartitions of model::Str,
             /// The group that each peer had when its peering ended. Key: as in `peerings`.
             former_groups: FormerGroups of model::Str,
+            /// The replaced versions of each config entry. Key: as in `config`.
+            config_history: ConfigHistory of model::config_entry::history::SavedVersions,
         }
     };
 }

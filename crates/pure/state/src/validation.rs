@@ -88,15 +88,14 @@ impl Command {
             Self::PeeringTermsPut { terms, .. } => terms.validate().map_err(invalid),
             Self::PeerGroupPut { group, .. } => validate_membership(group.as_deref()),
             Self::GatewayTunnelsPut { peerings, .. } => validate_sites(peerings.as_ref()),
-            // Every value of the autopilot settings is allowed.
-            Self::AutopilotPut { .. } => Ok(()),
-            // The addresses are checked when the command is applied.
-            Self::VirtualAddressesPut { .. } => Ok(()),
+            // Any autopilot setting is allowed, and addresses are checked when they are applied.
+            Self::AutopilotPut { .. } | Self::VirtualAddressesPut { .. } => Ok(()),
             // These commands only select stored rows, and a malformed name selects none.
             Self::KvDelete { recurse: true, .. }
             | Self::SessionDestroy { .. }
             | Self::PreparedQueryDelete { .. }
             | Self::ConfigDelete { .. }
+            | Self::ConfigHistoryPurge { .. }
             | Self::GatewayVerify(_)
             | Self::ServiceExportDelete { .. }
             | Self::PartitionDelete { .. }

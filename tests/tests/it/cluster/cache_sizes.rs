@@ -37,6 +37,7 @@ const CACHES: &[(&str, Option<u64>, Option<u64>)] = &[
     ("call_histories", Some(0), None),
     ("change_feed", Some(10 * LIVE + 20), None),
     ("changes", Some(3_000), None),
+    ("config_history", Some(16_384), None),
     ("deleted_peerings", Some(ROUNDS / ROUNDS_PER_PEERING), None),
     ("departed_members", Some(0), Some(0)),
     ("encodings", Some(2 * ROUNDS + 50), Some(ROUNDS + 50)),

@@ -54,6 +54,14 @@ pub(super) fn write(
     Ok(Reply::Bool(true))
 }
 
+/// Returns `true` if two versions differ at most in their indexes and in the status of a gateway or
+/// route, which the servers compute.
+pub(super) fn is_same_apart_from_status(old: &ConfigEntry, new: &ConfigEntry) -> bool {
+    let mut new = new.clone();
+    new.copy_status_from(old);
+    old.same_content(&new)
+}
+
 /// Writes a row of the `config` table and updates `config_index` to match.
 fn put_row(
     tx: &mut Transaction<'_>,

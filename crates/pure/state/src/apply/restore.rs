@@ -105,6 +105,8 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
         gossip_keyring: tx.store.gossip_keyring.clone(),
         // The running record also has the changes that this restore undoes.
         changes: tx.store.changes.clone(),
+        // The saved versions do not lead to the restored entries.
+        config_history: Table::new(TableId::ConfigHistory),
         ..restored
     };
     discard_parts(tx);

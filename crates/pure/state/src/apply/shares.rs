@@ -49,6 +49,38 @@ pub(super) fn select_evicted<'k, P: Ord, R: Ord>(
     candidates.into_iter().take(count).map(|(_, (_, key))| key.clone()).collect()
 }
 
+/// Like [`select_evicted`], for a table that is bounded in bytes. Each item comes with its
+/// partition and its size, and is its own rank. Returns items that free at least `excess` bytes.
+pub(super) fn select_evicted_bytes<P: Ord, R: Ord>(
+    items: impl Iterator<Item = (P, R, u64)>,
+    excess: u64,
+) -> Vec<R> {
+    let mut partitions: BTreeMap<P, Vec<(R, u64)>> = BTreeMap::new();
+    for (partition, item, bytes) in items {
+        partitions.entry(partition).or_default().push((item, bytes));
+    }
+    let mut candidates = Vec::new();
+    for mut items in partitions.into_values() {
+        items.sort_unstable();
+        let mut share: u64 = items.iter().map(|(_, bytes)| bytes).sum();
+        for (item, bytes) in items {
+            candidates.push((Reverse(share), item, bytes));
+            share -= bytes;
+        }
+    }
+    candidates.sort_unstable();
+    let mut freed = 0;
+    let mut evicted = Vec::new();
+    for (_, item, bytes) in candidates {
+        if freed >= excess {
+            break;
+        }
+        freed += bytes;
+        evicted.push(item);
+    }
+    evicted
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,6 +98,13 @@ mod tests {
         assert_eq!(evicted("a1 a2 b9 b8 b7 b6", 1), "b6");
         assert_eq!(evicted("a1 a2 b9 b8 b7 b6", 5), "b6 b7 a1 b8 a2");
         assert_eq!(evicted("a3 a1 a2", 2), "a1 a2");
+    }
+
+    #[test]
+    fn partition_with_the_most_bytes_gives_way() {
+        let items = [("a", 1, 10), ("a", 2, 10), ("a", 3, 10), ("b", 9, 25), ("b", 8, 25)];
+        assert_eq!(select_evicted_bytes(items.into_iter(), 25), [8]);
+        assert_eq!(select_evicted_bytes(items.into_iter(), 36), [8, 1, 9]);
     }
 
     #[test]

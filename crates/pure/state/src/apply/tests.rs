@@ -6,6 +6,7 @@ mod awaited_nodes;
 mod change_record;
 mod churn;
 mod config_growth;
+mod config_history;
 mod feed;
 mod former_groups;
 mod growth;

@@ -33,6 +33,8 @@ impl Store {
         store.replies = Default::default();
         store.restores = Table::new(TableId::Restores);
         store.staged_imports = Table::new(TableId::StagedImports);
+        // A purge could not reach the copies in archives, and no restore uses them.
+        store.config_history = Table::new(TableId::ConfigHistory);
         let mut checksum = Checksum::default();
         store.write_snapshot_to(&mut checksum)?;
         let index = self.index();

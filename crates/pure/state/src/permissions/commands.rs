@@ -16,7 +16,9 @@ use model::{
 use super::txn::operation_permissions;
 use crate::{
     Command, GatewayId, Key, Store,
-    keys::{check_key, fold_case, node_key, query_key, service_export_key, service_key},
+    keys::{
+        check_key, config_key, fold_case, node_key, query_key, service_export_key, service_key,
+    },
 };
 
 impl Command {
@@ -52,12 +54,7 @@ impl Command {
             Self::PreparedQueryDelete { partition, id } => {
                 stored_query_permission(partition, id, store)
             }
-            Self::CoordinatesPut(rows) => {
-                let row_permission = |row: &NodeCoordinate| {
-                    node_write_permission(&Scope::local(&row.partition), &row.node)
-                };
-                Required::All(rows.iter().map(row_permission).collect())
-            }
+            Self::CoordinatesPut(rows) => coordinate_permissions(rows),
             Self::Txn(operations) => Required::All(
                 operations.iter().map(|it| operation_permissions(it, store)).collect(),
             ),
@@ -66,6 +63,9 @@ impl Command {
             Self::ConfigPut { tenancy, entry, .. } => required_to_write(tenancy, entry),
             Self::ConfigDelete { tenancy, kind, name, .. } => {
                 required_to_delete(tenancy, kind, name)
+            }
+            Self::ConfigHistoryPurge { tenancy, kind, name } => {
+                purge_permissions(store, tenancy, kind, name)
             }
             Self::PartitionPut { .. }
             | Self::PartitionDelete { .. }
@@ -165,6 +165,21 @@ fn gateway_permissions(gateway: &GatewayId, mesh: Access) -> Required {
 fn has_acl_defaults(namespace: &Namespace, store: &Store) -> bool {
     let stored = store.namespaces.get(&Key::of(&[&namespace.partition, &namespace.name]));
     stored.is_some_and(|stored| !stored.acls.is_empty())
+}
+
+fn coordinate_permissions(rows: &[NodeCoordinate]) -> Required {
+    let of_row =
+        |it: &NodeCoordinate| node_write_permission(&Scope::local(&it.partition), &it.node);
+    Required::All(rows.iter().map(of_row).collect())
+}
+
+/// The key of a history folds case, and only its versions have a deleted entry's own spelling.
+fn purge_permissions(store: &Store, tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
+    let saved = store.config_history.get(&config_key(tenancy, kind, name));
+    let entries = saved.iter().flat_map(|it| &it.versions).flat_map(|it| &it.entry);
+    let others = entries.map(|entry| entry.name()).filter(|other| *other != name);
+    let names = [name].into_iter().chain(others);
+    Required::All(names.map(|it| required_to_delete(tenancy, kind, it)).collect())
 }
 
 /// Requires `service:write` on every exported service.

@@ -64,6 +64,7 @@ impl StoreQuery for PartitionUsageList {
         sums.add_keyed("sessions", &store.sessions);
         sums.add_keyed("prepared-queries", &store.prepared_queries);
         sums.add_keyed("config-entries", &store.config);
+        sums.add_keyed("config-history", &store.config_history);
         sums.add_keyed("service-exports", &store.service_exports);
         sums.add_keyed("virtual-ips", &store.virtual_addresses);
         sums.add_keyed("namespaces", &store.namespaces);

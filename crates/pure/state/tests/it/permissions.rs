@@ -36,7 +36,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("Txn", WithRules(r#"key "app/txn" { policy = "write" } service "web" { policy = "write" }"#)),
     ("PreparedQueryDelete", WithRules(r#"query_prefix "4f3e" { policy = "write" }"#)),
     ("ConfigPut", WithRules(r#"mesh = "write" service_prefix "" { policy = "write" }"#)),
-    ("ConfigDelete", WithRules(r#"service_prefix "" { policy = "write" }"#)),
+    ("ConfigDelete ConfigHistoryPurge", WithRules(r#"service_prefix "" { policy = "write" }"#)),
     ("ServiceExportPut ServiceExportDelete", WithRules(r#"service "shop" { policy = "write" }"#)),
     ("VirtualAddressesPut", WithRules(r#"mesh = "write""#)),
     ("GatewayVerify", WithRules(r#"mesh = "read" service "edge" { policy = "write" }"#)),

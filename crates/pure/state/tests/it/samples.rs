@@ -381,6 +381,7 @@ fn version_8_samples() -> Vec<Value> {
         json!({"PeeringTunnel": {"id": ID, "is_site": true}}),
         json!({"CompareState": {"raises_indexes": false}}),
         json!({"PeerGroupPut": {"partition": "default", "name": "partner", "group": "shops"}}),
+        json!({"ConfigHistoryPurge": {"tenancy": tenancy(), "kind": "service-defaults", "name": "web"}}),
     ]
 }
 

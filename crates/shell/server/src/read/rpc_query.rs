@@ -179,6 +179,7 @@ rpc_queries! {
     ChecksInState since 3: query::ChecksInState,
     ConfigEntryGet since 3: query::ConfigEntryGet,
     ConfigEntryList since 3: query::ConfigEntryList,
+    ConfigHistoryGet since 7 else "keeps no history of config entries": query::ConfigHistoryGet,
     IntentionList since 3: query::IntentionList,
     IntentionGet since 3: query::IntentionGet,
     IntentionsTo since 3: query::IntentionsTo,

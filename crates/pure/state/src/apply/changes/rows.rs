@@ -8,7 +8,10 @@ use model::{
     tenancy::DEFAULT,
 };
 
-use crate::{AclCommand, Command, Key, Store, TableId, Touched, table::Table};
+use crate::{
+    AclCommand, Command, Key, Store, TableId, Touched,
+    apply::config_rows::is_same_apart_from_status, table::Table,
+};
 
 /// One key in the versions of the store before and after a command.
 struct Versions<'s> {
@@ -143,13 +146,7 @@ pub(super) fn change(
 }
 
 fn config_entry(row: &Versions<'_>) -> Option<Change> {
-    // The servers compute the status of gateways and routes.
-    let is_same = |old: &ConfigEntry, new: &ConfigEntry| {
-        let mut new = new.clone();
-        new.copy_status_from(old);
-        old.same_content(&new)
-    };
-    let (entry, action) = difference(row.of(|it| &it.config), is_same)?;
+    let (entry, action) = difference(row.of(|it| &it.config), is_same_apart_from_status)?;
     let kind = match entry {
         ConfigEntry::ServiceIntentions(_) => ObjectKind::Intentions,
         _ if entry.kind() == "bound-api-gateway" => return None,

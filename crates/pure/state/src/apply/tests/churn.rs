@@ -172,7 +172,12 @@ fn churn(store: &mut Store, epoch: u64, rounds: usize, alive: usize) {
 fn row_counts(store: &Store) -> Vec<(TableId, usize)> {
     let counts = STORED_TABLES.iter().copied().zip(store.each_table().map(|it| it.row_count()));
     // These histories must outlast their objects, and are bounded by their size instead.
-    let lasting = [TableId::PeeringHistory, TableId::HistoryPartitions, TableId::Changes];
+    let lasting = [
+        TableId::PeeringHistory,
+        TableId::HistoryPartitions,
+        TableId::Changes,
+        TableId::ConfigHistory,
+    ];
     counts.filter(|(table, _)| !lasting.contains(table)).collect()
 }
 

@@ -33,7 +33,8 @@ fn subject(command: &Command) -> Option<String> {
             writes.map(operation).collect::<Vec<_>>().join(", ")
         }
         Command::ConfigPut { tenancy, entry, .. } => within(entry.kind(), entry.name(), tenancy),
-        Command::ConfigDelete { tenancy, kind, name, .. } => {
+        Command::ConfigDelete { tenancy, kind, name, .. }
+        | Command::ConfigHistoryPurge { tenancy, kind, name } => {
             within(&kind.escape_debug().to_string(), name, tenancy)
         }
         Command::ServiceExportPut { export, .. } => format!("export {:?}", export.name),

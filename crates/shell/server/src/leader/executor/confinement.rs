@@ -31,6 +31,7 @@ pub(super) fn check_command(identity: &Identity, command: &Command) -> Result<()
         | Command::PreparedQueryDelete { .. }
         | Command::ConfigPut { .. }
         | Command::ConfigDelete { .. }
+        | Command::ConfigHistoryPurge { .. }
         | Command::RouteVerdictPut { .. }
         | Command::GatewayVerify(_)
         | Command::VirtualAddressesPut { .. }

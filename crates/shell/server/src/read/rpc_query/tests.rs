@@ -155,6 +155,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(NodesByDistance { tenancy: tenancy(), from: "node-1".into(), nodes });
     checker.check(ImportQuotaGet);
     checker.check(ChangeList::default());
+    checker.check(ConfigHistoryGet::default());
     checker.check(troubleshoot::changes::PathChanges {
         datacenter: "dc1".into(),
         source: None,
