@@ -120,17 +120,7 @@ fn upstream_references(definition: &ServiceDefinition) -> Vec<Reference> {
     let proxy = &definition.connect.sidecar_service.as_deref().unwrap_or(definition).proxy;
     let partition = definition.partition.clone();
     let home = Tenancy { partition, namespace: definition.namespace.clone() };
-    let container = |reference| match reference {
-        Reference::Service { scope, .. } if !scope.is_local() => {
-            Some(Reference::Peer { scope, is_exact: false })
-        }
-        Reference::Service { scope, service, .. } => {
-            let tenancy = Tenancy { partition: scope.partition, namespace: service.namespace };
-            (tenancy != home).then_some(Reference::Tenancy(tenancy))
-        }
-        other => Some(other),
-    };
-    Reference::of_upstreams(&home, &proxy.upstreams).into_iter().filter_map(container).collect()
+    references::of_upstreams(&home, &proxy.upstreams)
 }
 
 /// Sets the partition and namespace of the service, its sidecar and its checks. Also uses the

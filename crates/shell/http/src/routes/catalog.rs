@@ -24,6 +24,7 @@ use crate::{
     filter::fields::{NODE, NODE_SERVICE, SERVICE_NODE},
     request::decode::{DECODE_FAILED, deregistration, registration},
     response::{meta::Meta, reply::Reply},
+    routes::config::references,
     shape::node_services::{NodeServiceList, NodeServiceMap},
 };
 
@@ -35,7 +36,9 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, registration::read)?;
     let registration =
         body.resolve(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
-    apply_and_reply(&call, Command::Register(registration)).await
+    let referenced = registration.service.as_ref().map(references::of_instance);
+    let reply = apply_and_reply(&call, Command::Register(registration)).await?;
+    Ok(Box::pin(references::warn(&call, referenced.unwrap_or_default(), reply)).await)
 }
 
 /// `PUT /v1/catalog/deregister`

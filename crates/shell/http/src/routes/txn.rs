@@ -2,7 +2,7 @@
 
 use agent::Rpc;
 use http::StatusCode;
-use model::{TxnError, TxnOperation, TxnResult};
+use model::{TxnError, TxnOperation, TxnResult, txn::CatalogVerb};
 use server::LeaderContact;
 
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
     error::HttpError,
     request::{body::ReceivedBody, decode::txn, subject},
     response::reply::Reply,
+    routes::config::references,
     shape::txn::TxnResponseBody,
 };
 
@@ -44,6 +45,13 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
     let rpc = if is_read_only { Rpc::Read("Txn.Read") } else { Rpc::Write("Txn.Apply") };
     call.api.agent().rate_limiter().admit(rpc)?;
     let consistency = call.read_options()?.consistency;
+    let written = valid.iter().filter_map(|operation| match operation {
+        TxnOperation::Service(CatalogVerb::Set | CatalogVerb::Cas, _, instance) => {
+            Some(&**instance)
+        }
+        _ => None,
+    });
+    let referenced: Vec<_> = written.flat_map(references::of_instance).collect();
     let outcome = call.cluster().transact(&call.caller, valid, consistency).await?;
     let filtered_by_acls = outcome.as_ref().is_ok_and(|applied| applied.filtered_by_acls);
     let contact = || match &outcome {
@@ -54,7 +62,9 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
         },
     };
     let read = is_read_only.then(|| (contact(), filtered_by_acls));
-    outcome_reply(&call, &outcome.map(|applied| applied.results), read)
+    let referenced = if outcome.is_ok() { referenced } else { Vec::new() };
+    let reply = outcome_reply(&call, &outcome.map(|applied| applied.results), read)?;
+    Ok(Box::pin(references::warn(&call, referenced, reply)).await)
 }
 
 /// Builds the response. `read` is set for a read-only transaction and holds `(contact,

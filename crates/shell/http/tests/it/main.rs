@@ -31,6 +31,7 @@ mod permissions;
 mod profiles;
 mod queries;
 mod reads;
+mod reference_warnings;
 mod restore_warnings;
 mod sameness_groups;
 mod service_exports;

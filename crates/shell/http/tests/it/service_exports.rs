@@ -37,6 +37,9 @@ async fn exported_services_resource_crud() {
 async fn write_without_effect_fails_or_warns() {
     const ENTRY: &str = "/v1/config/exported-services/default";
     let cluster = Cluster::with_config("").await;
+    assert_eq!(cluster.put("/v1/agent/service/register", r#"{"Name": "db"}"#).await.status, 200);
+    let token = cluster.call("POST", "/v1/peering/token", r#"{"PeerName": "p1"}"#).await;
+    assert_eq!(token.status, 200);
     let resource = json!({"data": {"services": ["db"], "consumers": [{"peer": "p1"}]}}).to_string();
     assert!(!cluster.put(PATH, &resource).await.headers.contains_key("x-consul-warning"));
     let mut entry = cluster.get(ENTRY).await.json();

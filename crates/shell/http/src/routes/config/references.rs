@@ -3,9 +3,15 @@
 //!
 //! A failed check yields no warning, because the write has already succeeded.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use model::{ConfigEntry, Str, Timestamp};
+use model::{
+    ConfigEntry, NodeService, ServiceExport, Str, Tenancy, Timestamp,
+    catalog::Upstream,
+    config_entry::{EntryTenancy, ServiceIntentions},
+    intention::IntentionChange,
+};
+use state::Command;
 use state::references::{
     CheckConfiguration, CheckReferences, MissingKind, PartitionExport, PartitionExportList,
     Reference, StoredCertificate,
@@ -44,6 +50,63 @@ pub(crate) async fn missing(call: &Call, mut references: Vec<Reference>) -> Vec<
 /// Adds the warnings of [`missing`] to `reply`.
 pub(crate) async fn warn(call: &Call, references: Vec<Reference>, reply: Reply) -> Reply {
     missing(call, references).await.iter().fold(reply, |reply, text| reply.with_warning(text))
+}
+
+/// Lists the references that a change to one intention writes, as those of an entry with only it.
+pub(crate) fn of_intention(change: &IntentionChange) -> Vec<Reference> {
+    let (IntentionChange::Create { destination, source }
+    | IntentionChange::Update { destination, source, .. }
+    | IntentionChange::Put { destination, source, .. }) = change
+    else {
+        return Vec::new();
+    };
+    Reference::of_entry(&ConfigEntry::ServiceIntentions(ServiceIntentions {
+        name: destination.name.clone().into(),
+        sources: vec![source.clone()],
+        jwt: None,
+        meta: BTreeMap::new(),
+        tenancy: EntryTenancy::from_tenancy(&destination.tenancy),
+        create_index: 0,
+        modify_index: 0,
+    }))
+}
+
+/// Lists the references of the config entry or the v2 export that `command` writes.
+pub(crate) fn of_command(command: &Command) -> Vec<Reference> {
+    match command {
+        Command::ConfigPut { entry, .. } => Reference::of_entry(entry),
+        Command::ServiceExportPut { export, .. } => {
+            let entry = ServiceExport::to_config_entry(&export.partition, [export]);
+            Reference::of_entry(&ConfigEntry::ExportedServices(entry))
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Lists the references of the upstreams of an instance that is written to the catalog.
+pub(crate) fn of_instance(instance: &NodeService) -> Vec<Reference> {
+    let NodeService { partition, namespace, proxy, peer_name, .. } = instance;
+    if !peer_name.is_local() {
+        return Vec::new();
+    }
+    let home = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+    of_upstreams(&home, &proxy.upstreams)
+}
+
+/// Lists the peers, tenancies and prepared queries that upstreams name. Their services are omitted,
+/// because services start in any order.
+pub(crate) fn of_upstreams(home: &Tenancy, upstreams: &[Upstream]) -> Vec<Reference> {
+    let container = |reference| match reference {
+        Reference::Service { scope, .. } if !scope.is_local() => {
+            Some(Reference::Peer { scope, is_exact: false })
+        }
+        Reference::Service { scope, service, .. } => {
+            let tenancy = Tenancy { partition: scope.partition, namespace: service.namespace };
+            (tenancy != *home).then_some(Reference::Tenancy(tenancy))
+        }
+        other => Some(other),
+    };
+    Reference::of_upstreams(home, upstreams).into_iter().filter_map(container).collect()
 }
 
 /// Returns a warning for each entry that refers to a missing entry, after a deletion of `kind`.

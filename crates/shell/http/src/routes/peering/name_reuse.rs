@@ -3,8 +3,11 @@
 //! listed.
 
 use model::{
-    FullName, PeerName, PeeringState, Str, Tenancy, intention::iter_intentions,
+    FullName, PeerName, PeeringState, Str, Tenancy,
+    config_entry::{EntryKind, ExportedService, ExportedServices, SamenessGroup},
+    intention::iter_intentions,
     peering::StoredPeering,
+    tenancy::ALL_NAMESPACES,
 };
 use server::{ReadOptions, RpcQuery};
 use state::query;
@@ -13,6 +16,14 @@ use crate::call::Call;
 
 /// Length after which further names are only counted, because the warning travels in a header.
 const MAX_LIST_BYTES: usize = 400;
+
+/// The selection of a peer's exports and intentions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Grants {
+    All,
+    /// Omits those of its peer group, which a deleted peer leaves and the other members need.
+    OfName,
+}
 
 pub(super) async fn before_peering(call: &Call, partition: &Str, name: &PeerName) -> Vec<String> {
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
@@ -33,19 +44,14 @@ pub(super) async fn before_peering(call: &Call, partition: &Str, name: &PeerName
             row.peering.state
         ));
     }
-    let grants = grants(call, partition, name).await;
+    let grants = grants(call, partition, name, Grants::All).await;
     warnings.extend(grants.map(|grants| format!("these already apply to peer {name}: {grants}")));
     warnings
 }
 
 pub(super) async fn before_deletion(call: &Call, partition: &Str, name: &PeerName) -> Vec<String> {
-    let query = query::PeerGroupGet { partition: partition.clone(), name: name.clone() };
-    let group = read(call, &query).await.and_then(|status| status.group);
-    let except = group.map(|it| format!(", except those of group:{it}")).unwrap_or_default();
-    let remaining = grants(call, partition, name).await.map(|grants| {
-        format!(
-            "unless you remove them, these apply to the next peer named {name}{except}: {grants}"
-        )
+    let remaining = grants(call, partition, name, Grants::OfName).await.map(|grants| {
+        format!("unless you remove them, these apply to the next peer named {name}: {grants}")
     });
     let shared = shares_ca(call, partition, name).await.then(|| {
         format!(
@@ -69,18 +75,31 @@ async fn shares_ca(call: &Call, partition: &Str, name: &str) -> bool {
     roots.any(|root| peer.peer_ca_pems.iter().any(|own| own.trim() == root.trim()))
 }
 
-async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String> {
+async fn grants(call: &Call, partition: &Str, peer: &PeerName, wanted: Grants) -> Option<String> {
     let query = query::ExportedToPeer { partition: partition.clone(), peer: peer.clone() };
-    let exports = read(call, &query).await;
-    // Expanding groups takes time for each member, so skip it for a peer that can be in none.
+    let mut exports = read(call, &query).await;
     let query = query::PeerGroupGet { partition: partition.clone(), name: peer.clone() };
-    let keep_groups = read(call, &query).await.is_none_or(|status| status.group.is_none());
+    let group = read(call, &query).await.and_then(|status| status.group);
+    let left_group = group.as_ref().filter(|_| wanted == Grants::OfName);
+    // Expanding groups takes time for each member, so skip it unless a group's intentions count.
+    let keep_groups = group.is_none() || left_group.is_some();
     let query = query::IntentionList { tenancy: Tenancy::all_namespaces(partition), keep_groups };
     let mut entries = read(call, &query).await;
     let has_sameness_group = iter_intentions(entries.iter().map(|entry| &**entry))
         .any(|intention| !intention.source.sameness_group.is_empty());
-    if keep_groups && has_sameness_group {
+    if group.is_none() && has_sameness_group {
         entries = read(call, &query::IntentionList { keep_groups: false, ..query }).await;
+    }
+    let mut exports_label = "exports".to_owned();
+    let mut sameness_groups = Vec::new();
+    if let Some(group) = left_group {
+        sameness_groups = sameness_groups_of(call, partition, peer).await;
+        match exports_by_name(call, partition, peer, &sameness_groups).await {
+            Some(own) => {
+                exports.retain(|row| own.iter().any(|it| covers(it, &row.namespace, &row.service)))
+            }
+            None => exports_label += &format!(" (except those of group:{group})"),
+        }
     }
     let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
     let terms = read(call, &query).await;
@@ -88,7 +107,10 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
         |namespace: &str, name: &str| FullName::in_namespace(namespace, name).short().to_string();
     let exports = exports.iter().map(|export| name(&export.namespace, &export.service));
     let intentions = iter_intentions(entries.iter().map(|entry| &**entry))
-        .filter(|intention| intention.source.peer.matches(peer))
+        .filter(|intention| {
+            let source = &intention.source;
+            source.peer.matches(peer) || sameness_groups.contains(&source.sameness_group)
+        })
         .map(|intention| {
             let source = name(&intention.source.namespace, &intention.source.name);
             let destination = name(intention.entry.tenancy.namespace(), &intention.entry.name);
@@ -100,8 +122,45 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
         .map(|_| "on resume, also the exports in the exported-services entry".to_owned());
     let terms = terms.map(|terms| terms.describe()).unwrap_or_default();
     let terms = terms.iter().map(|(label, value)| format!("({label}: {value})"));
-    let lists = [list("exports", exports), list("intentions", intentions), list("terms", terms)];
+    let lists =
+        [list(&exports_label, exports), list("intentions", intentions), list("terms", terms)];
     lists.into_iter().flatten().chain(withheld).reduce(|first, second| format!("{first}; {second}"))
+}
+
+/// Returns the names of the sameness groups that have `peer` as a member.
+async fn sameness_groups_of(call: &Call, partition: &Str, peer: &PeerName) -> Vec<Str> {
+    let tenancy = Tenancy::of_partition(partition);
+    let query = query::ConfigEntryList { tenancy, kind: SamenessGroup::KIND.into() };
+    let entries = read(call, &query).await;
+    let groups = entries.iter().filter_map(|entry| SamenessGroup::of(entry));
+    let groups = groups.filter(|group| group.members.iter().any(|it| it.peer.matches(peer)));
+    groups.map(|group| group.name.clone()).collect()
+}
+
+/// Returns the exports that name `peer` or one of its `sameness_groups`, or `None` if the entry
+/// cannot be read.
+async fn exports_by_name(
+    call: &Call,
+    partition: &Str,
+    peer: &PeerName,
+    sameness_groups: &[Str],
+) -> Option<Vec<ExportedService>> {
+    let query = query::ConfigEntryGet {
+        tenancy: Tenancy::of_partition(partition),
+        kind: ExportedServices::KIND.into(),
+        name: partition.clone(),
+    };
+    let entry = read(call, &query).await?;
+    let names_peer = |export: &&ExportedService| {
+        let mut consumers = export.consumers.iter();
+        consumers.any(|it| it.peer.matches(peer) || sameness_groups.contains(&it.sameness_group))
+    };
+    Some(ExportedServices::of(&entry)?.services.iter().filter(names_peer).cloned().collect())
+}
+
+fn covers(export: &ExportedService, namespace: &str, service: &str) -> bool {
+    (&*export.namespace == ALL_NAMESPACES || export.namespace.eq_ignore_ascii_case(namespace))
+        && (export.name.is_wildcard() || export.name.matches(service))
 }
 
 fn list(kind: &str, names: impl Iterator<Item = String>) -> Option<String> {
