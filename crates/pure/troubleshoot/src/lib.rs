@@ -23,6 +23,7 @@ pub mod migration;
 pub mod observed;
 pub mod pairs;
 pub mod peerings;
+pub mod preview;
 pub mod proxies;
 pub mod quota;
 pub mod removal;
