@@ -43,6 +43,7 @@ mod peering_group;
 mod peering_terms;
 mod plan;
 mod prepared_query;
+mod preview;
 mod proxy_config;
 pub(crate) mod query_counters;
 mod removal;
@@ -194,6 +195,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/catalog/gateway-services/", [GET], gateways::services),
     endpoint!("/v1/config", [PUT], config::put),
     endpoint!("/v1/config/", [GET, DELETE], config::entry),
+    endpoint!("/v1/preview", [POST], preview::preview),
     endpoint!("/v1/discovery-chain/", [GET, POST], discovery_chain::chain),
     endpoint!("/v1/exported-services", [GET], exports::list_exported),
     endpoint!("/v1/imported-services", [GET], exports::list_imported),

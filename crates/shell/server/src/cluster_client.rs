@@ -26,8 +26,8 @@ use state::{
 
 use crate::{
     AnyQuery, AnyResult, ClientOptions, ClusterStatus, Consistency, Identity, Operate, Operation,
-    Outcome, QueryResult, ReadOptions, RpcError, RpcLimits, RpcQuery, ServerHealth, TxnOutcome,
-    WithMeta,
+    Outcome, PreviewRequest, PreviewResponse, QueryResult, ReadOptions, RpcError, RpcLimits,
+    RpcQuery, ServerHealth, TxnOutcome, WithMeta,
     forward::{decode, encode},
     local_backend::LocalBackend,
     read::{message::Payload, rpc_query::DecodeOutput},
@@ -399,6 +399,22 @@ impl ClusterClient {
             )
         };
         O::outcome(outcome).ok_or_else(mismatch)
+    }
+
+    /// Has the leader apply writes to a copy of its store, and returns their effect or the write
+    /// that it would reject.
+    ///
+    /// # Errors
+    /// [`RpcError::InvalidRequest`] from a leader without previews, or [`RpcError::NoLeader`].
+    pub fn preview<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: PreviewRequest,
+    ) -> BoxFuture<'a, Result<Box<PreviewResponse>, RpcError>> {
+        match &self.backend {
+            Backend::Local(local) => Box::pin(local.preview(caller, request)),
+            Backend::Remote(remote) => Box::pin(remote.preview(caller, request)),
+        }
     }
 
     fn operate_any<'a>(

@@ -2,6 +2,7 @@
 //! run in the background for one Raft term.
 
 pub(crate) mod executor;
+pub(crate) mod preview;
 pub(crate) mod request;
 pub(crate) mod tasks;
 pub(crate) mod tunnel_reports;

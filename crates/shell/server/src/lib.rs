@@ -84,7 +84,10 @@ pub use keyring::{
     ChangeKeyring, KeyringChanged,
     fetch::{FetchKeyring, KeyringOffer},
 };
-pub use leader::request::TxnOutcome;
+pub use leader::{
+    preview::{PlannedWrite, PreviewRequest, PreviewResponse, RejectedWrite},
+    request::TxnOutcome,
+};
 pub use links::{
     AgentCaLink, AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore,
 };

@@ -32,8 +32,8 @@ use self::{
 };
 use crate::{
     AnyResult, ArchiveUpload, ClusterStatus, Consistency, Identity, Operation, Outcome,
-    ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
-    WithMeta,
+    PreviewRequest, PreviewResponse, ReadOptions, RestoreOptions, RpcError, SaveArchive,
+    SavedArchive, ServerHealth, TxnOutcome, WithMeta,
     archives::RestoreMode,
     bounded_cache::SWEEP_INTERVAL,
     read::{
@@ -298,6 +298,14 @@ impl RemoteBackend {
         caller: &Caller,
     ) -> Result<Vec<ServerHealth>, RpcError> {
         self.upstream.supervise(self.writes.server_health(caller)).await
+    }
+
+    pub(crate) async fn preview(
+        &self,
+        caller: &Caller,
+        request: PreviewRequest,
+    ) -> Result<Box<PreviewResponse>, RpcError> {
+        self.upstream.supervise(self.writes.preview(caller, request)).await
     }
 
     pub(crate) fn has_partition(&self, partition: &str) -> bool {

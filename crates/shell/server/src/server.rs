@@ -124,8 +124,13 @@ impl Server {
         });
         operations.standby.start(peerings.clone());
         let acl = Arc::new(AclResolver::new(replica.clone()));
-        let executor =
-            Executor::new(replica.clone(), acl.clone(), operations.clone(), status.clone());
+        let executor = Executor::new(
+            replica.clone(),
+            acl.clone(),
+            operations.clone(),
+            status.clone(),
+            queries.leader_view(),
+        );
         let tunnel_reports = executor.tunnel_reports.clone();
         let backend = Arc::new(LocalBackend {
             replica: replica.clone(),

@@ -84,6 +84,8 @@ const RPCS_BY_PREFIX: &[(&str, &[Rpc])] = {
         ("peering/token", &[W("Peering.GenerateToken")]),
         ("peering/", &[R("Peering.Read"), W("Peering.Write"), W("Peering.Delete")]),
         ("peerings", &[R("Peering.List")]),
+        // The CLI previews each write, which must not use up the budget for that write.
+        ("preview", &[R("Internal.Preview")]),
         ("query/", &[R("PreparedQuery.Get"), W("PreparedQuery.Apply")]),
         ("query", &[R("PreparedQuery.List"), W("PreparedQuery.Apply")]),
         ("session/info/", &[R("Session.Get")]),
@@ -171,6 +173,7 @@ mod tests {
             "/v1/discovery-chain/",
             "/v1/internal/acl/authorize",
             "/v1/operator/keyring",
+            "/v1/preview",
         ];
         assert_eq!(reads, expected);
     }

@@ -12,6 +12,7 @@ use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{DecodeError, KINDS, UnwritableKind},
 };
+use serde_json::Value;
 use state::{Command, query, references::Reference};
 
 use self::{jwt_check::JwtCheck, path_check::PathCheck, route_check::RouteCheck};
@@ -28,28 +29,7 @@ const DECODE_FAILED: &str = "Request decoding failed: ";
 
 /// `PUT /v1/config`
 pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
-    call.require_datacenter()?;
-    let decode_error =
-        |error: &dyn std::fmt::Display| HttpError::bad_request(format!("{DECODE_FAILED}{error}"));
-    let value = body::parse(call.body_bytes()?).map_err(|error| decode_error(&error))?;
-    let entry = ConfigEntry::decode(&value).map_err(|error| match error {
-        DecodeError::Unwritable(kind) => unwritable_kind_error(kind),
-        _ => decode_error(&error),
-    })?;
-    let entry_tenancy = entry.tenancy();
-    let tenancy = if ConfigEntry::is_shared_kind(entry.kind()) {
-        partition_wide_tenancy(&call, &entry)?
-    } else {
-        scope_for_kind(&call, entry.kind()).tenancy_with_body(&[BodyTenancy::new(
-            entry_tenancy.partition(),
-            entry_tenancy.namespace(),
-        )])?
-    };
-    if let Err(error) = path::require_addressable(entry.name())
-        && is_absent(&call, &tenancy, entry.kind(), entry.name()).await
-    {
-        return Err(error.into());
-    }
+    let (tenancy, entry, value) = decode_entry(&call).await?;
     let partition = tenancy.partition.clone();
     let path_check = PathCheck::of_entry(&entry);
     let newer_consumers = references::newer_consumers(&call, &partition, entry.kind()).await;
@@ -95,6 +75,46 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     Ok(warnings.iter().fold(call.json(&true)?, |reply, warning| reply.with_warning(warning)))
 }
 
+/// Returns the command of a `PUT` or a `DELETE`, without applying it.
+pub(super) async fn plan(call: &Call) -> Result<Command, HttpError> {
+    if call.method == Method::DELETE {
+        let (kind, name) = kind_and_name(call)?;
+        let (tenancy, cas) = decode_deletion(call, &kind, &name).await?;
+        return Ok(Command::ConfigDelete { tenancy, kind, name, cas });
+    }
+    let (tenancy, entry, _) = decode_entry(call).await?;
+    let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
+    command.validate(None)?;
+    Ok(command)
+}
+
+/// Returns the tenancy and the entry of a `PUT`, and the body as it was sent.
+async fn decode_entry(call: &Call) -> Result<(Tenancy, ConfigEntry, Value), HttpError> {
+    call.require_datacenter()?;
+    let decode_error =
+        |error: &dyn std::fmt::Display| HttpError::bad_request(format!("{DECODE_FAILED}{error}"));
+    let value = body::parse(call.body_bytes()?).map_err(|error| decode_error(&error))?;
+    let entry = ConfigEntry::decode(&value).map_err(|error| match error {
+        DecodeError::Unwritable(kind) => unwritable_kind_error(kind),
+        _ => decode_error(&error),
+    })?;
+    let entry_tenancy = entry.tenancy();
+    let tenancy = if ConfigEntry::is_shared_kind(entry.kind()) {
+        partition_wide_tenancy(call, &entry)?
+    } else {
+        scope_for_kind(call, entry.kind()).tenancy_with_body(&[BodyTenancy::new(
+            entry_tenancy.partition(),
+            entry_tenancy.namespace(),
+        )])?
+    };
+    if let Err(error) = path::require_addressable(entry.name())
+        && is_absent(call, &tenancy, entry.kind(), entry.name()).await
+    {
+        return Err(error.into());
+    }
+    Ok((tenancy, entry, value))
+}
+
 /// Returns `false` after an error too, because a token may write a gateway's entry that it cannot
 /// read.
 async fn is_absent(call: &Call, tenancy: &Tenancy, kind: &str, name: &Str) -> bool {
@@ -126,7 +146,7 @@ fn scope_for_kind<'c>(call: &'c Call, kind: &str) -> ScopeResolver<'c> {
 }
 
 /// Returns the tenancy in which to look up an entry of this kind.
-fn tenancy_for_kind(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
+pub(super) fn tenancy_for_kind(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
     if ConfigEntry::is_shared_kind(kind) {
         Ok(Tenancy::of_partition(&scope_for_kind(call, kind).partition()?))
     } else {
@@ -136,6 +156,16 @@ fn tenancy_for_kind(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
 
 /// `GET`, `DELETE /v1/config/KIND/NAME`, `GET /v1/config/KIND`
 pub(super) async fn entry(call: Call) -> Result<Reply, HttpError> {
+    let (kind, name) = kind_and_name(&call)?;
+    match call.method {
+        Method::DELETE => delete(&call, kind, name).await,
+        _ if kind.is_empty() => list_all(&call).await,
+        _ if name.is_empty() => list(&call, kind).await,
+        _ => get(&call, kind, name).await,
+    }
+}
+
+fn kind_and_name(call: &Call) -> Result<(Str, Str), HttpError> {
     let (kind, name) = call.path_suffix.split_once('/').unwrap_or((&call.path_suffix, ""));
     let (kind, name): (Str, Str) = (kind.into(), name.into());
     let is_known = KINDS.contains(&&*kind) || UnwritableKind::from_kind(&kind).is_some();
@@ -146,12 +176,7 @@ pub(super) async fn entry(call: Call) -> Result<Reply, HttpError> {
             _ => HttpError::internal(text),
         });
     }
-    match call.method {
-        Method::DELETE => delete(&call, kind, name).await,
-        _ if kind.is_empty() => list_all(&call).await,
-        _ if name.is_empty() => list(&call, kind).await,
-        _ => get(&call, kind, name).await,
-    }
+    Ok((kind, name))
 }
 
 async fn get(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
@@ -199,16 +224,26 @@ async fn list_all(call: &Call) -> Result<Reply, HttpError> {
     Ok(call.json(&all)?.with_meta(&meta))
 }
 
-async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
+/// Returns the tenancy of the entry to delete, and the index for a check-and-set.
+async fn decode_deletion(
+    call: &Call,
+    kind: &str,
+    name: &Str,
+) -> Result<(Tenancy, Option<u64>), HttpError> {
     if kind.is_empty() || name.is_empty() {
         return Err(HttpError::not_found("Must provide both a kind and name to delete"));
     }
     call.require_datacenter()?;
     let cas = call.number_param("cas")?;
-    let tenancy = tenancy_for_kind(call, &kind)?;
-    if path::has_unprintable(&name) && is_absent(call, &tenancy, &kind, &name).await {
+    let tenancy = tenancy_for_kind(call, kind)?;
+    if path::has_unprintable(name) && is_absent(call, &tenancy, kind, name).await {
         return Err(PathError::Unprintable.into());
     }
+    Ok((tenancy, cas))
+}
+
+async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
+    let (tenancy, cas) = decode_deletion(call, &kind, &name).await?;
     let route_check = RouteCheck::begin(call, &tenancy, &kind, &name).await;
     let partition = tenancy.partition.clone();
     let path_check = PathCheck::of_kind(&kind);

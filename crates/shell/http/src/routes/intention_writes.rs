@@ -7,11 +7,11 @@ use model::{
     acl::{MissingPermission, Resource, Subject},
     intention::IntentionChange,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use server::{ChangeIntention, RpcError};
 use state::query::{IntentionGet, IntentionLookup};
 
-use super::config::path_check::PathCheck;
+use super::config::{path_check::PathCheck, references};
 use super::{ca::require_connect, intention_names::IntentionPair};
 use crate::{
     call::Call,
@@ -23,59 +23,50 @@ use crate::{
 
 const NOT_FOUND: &str = "Intention not found";
 
+/// A decoded request to change one intention.
+pub(super) struct Change {
+    pub(super) change: IntentionChange,
+    /// `true` if the body has a JWT requirement, which these routes ignore.
+    has_jwt: bool,
+}
+
 /// `GET`, `PUT`, `DELETE /v1/connect/intentions/exact?source=…&destination=…`
 pub(super) async fn by_source_and_destination(call: Call) -> Result<Reply, HttpError> {
-    require_connect(&call)?;
-    let pair = IntentionPair::from_query(&call)?;
-    match call.method {
-        Method::PUT => put(&call, pair).await,
-        Method::DELETE => {
-            call.require_datacenter()?;
-            let IntentionPair { caller, destination } = pair;
-            apply_change(&call, IntentionChange::Delete { caller, destination }).await?;
-            call.json(&true)
-        }
-        _ => {
-            let IntentionPair { caller, destination } = pair;
-            read(&call, IntentionGet::Between { source: caller, destination }).await
-        }
+    if call.method != Method::GET {
+        return decode_exact(&call)?.apply(&call, &json!(true)).await;
     }
+    require_connect(&call)?;
+    let IntentionPair { caller, destination } = IntentionPair::from_query(&call)?;
+    read(&call, IntentionGet::Between { source: caller, destination }).await
 }
 
 /// `GET`, `PUT`, `DELETE /v1/connect/intentions/UUID`: legacy intentions.
 pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
-    require_connect(&call)?;
+    if call.method != Method::GET {
+        let is_update = call.method == Method::PUT;
+        let body = if is_update { json!({ "ID": call.path_suffix }) } else { json!(true) };
+        return decode_by_id(&call)?.apply(&call, &body).await;
+    }
+    let id = require_id(&call)?;
+    let by_id = |partition| IntentionGet::ById { partition, id: id.into() };
+    // The token may read an intention in the agent's partition by its source.
+    if let Some(replaced) = call.scope().replaced_tenancy() {
+        let query = by_id(replaced.partition);
+        let lookup = call.read_non_blocking(&query).await?;
+        if matches!(lookup.result.value(), IntentionLookup::Found(_)) {
+            return read(&call, query).await;
+        }
+    }
+    read(&call, by_id(call.partition()?)).await
+}
+
+fn require_id(call: &Call) -> Result<&str, HttpError> {
+    require_connect(call)?;
     let id = &call.path_suffix;
     if uuid::Uuid::try_parse(id).is_err() {
         return Err(HttpError::bad_request(format!("Invalid intention ID {id:?}: not a UUID")));
     }
-    match call.method {
-        Method::PUT => update(&call).await,
-        Method::DELETE => {
-            call.require_datacenter()?;
-            apply_change(
-                &call,
-                IntentionChange::DeleteById {
-                    partition: call.partition()?,
-                    id: id.as_str().into(),
-                },
-            )
-            .await?;
-            call.json(&true)
-        }
-        _ => {
-            let by_id = |partition| IntentionGet::ById { partition, id: id.as_str().into() };
-            // The token may read an intention in the agent's partition by its source.
-            if let Some(replaced) = call.scope().replaced_tenancy() {
-                let query = by_id(replaced.partition);
-                let lookup = call.read_non_blocking(&query).await?;
-                if matches!(lookup.result.value(), IntentionLookup::Found(_)) {
-                    return read(&call, query).await;
-                }
-            }
-            read(&call, by_id(call.partition()?)).await
-        }
-    }
+    Ok(id)
 }
 
 /// Returns `true` if the caller may not learn whether the intention exists. In `default/default`,
@@ -117,31 +108,46 @@ async fn read(call: &Call, query: IntentionGet) -> Result<Reply, HttpError> {
 
 /// `POST /v1/connect/intentions`: creates a legacy intention with a new UUID.
 pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
+    let id = uuid::Uuid::new_v4().to_string();
+    decode_create(&call, &id)?.apply(&call, &json!({ "ID": id })).await
+}
+
+pub(super) fn decode_create(call: &Call, id: &str) -> Result<Change, HttpError> {
+    require_connect(call)?;
     call.require_datacenter()?;
     let body = call.decode_body("Failed to decode request body: ", intention::read)?;
-    let IntentionPair { caller, destination } = IntentionPair::from_body(&call, &body)?;
-    let id = uuid::Uuid::new_v4().to_string();
-    let source = body.to_legacy_source(&caller, &id)?;
-    apply_change(&call, IntentionChange::Create { destination, source }).await?;
-    Ok(with_jwt_warning(call.json(&json!({ "ID": id }))?, body.has_jwt))
+    let IntentionPair { caller, destination } = IntentionPair::from_body(call, &body)?;
+    let source = body.to_legacy_source(&caller, id)?;
+    Ok(Change { change: IntentionChange::Create { destination, source }, has_jwt: body.has_jwt })
 }
 
-/// Updates the source, action or description of a legacy intention.
-async fn update(call: &Call) -> Result<Reply, HttpError> {
+/// Decodes the deletion of a legacy intention, or the update of its source, action or description.
+pub(super) fn decode_by_id(call: &Call) -> Result<Change, HttpError> {
+    let id = require_id(call)?;
     call.require_datacenter()?;
+    if call.method == Method::DELETE {
+        let change = IntentionChange::DeleteById { partition: call.partition()?, id: id.into() };
+        return Ok(Change { change, has_jwt: false });
+    }
     let body = call.decode_body(DECODE_FAILED, intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(call, &body)?;
-    let source = body.to_legacy_source(&caller, &call.path_suffix)?;
-    apply_change(
-        call,
-        IntentionChange::Update { partition: call.partition()?, destination, source },
-    )
-    .await?;
-    Ok(with_jwt_warning(call.json(&json!({ "ID": call.path_suffix }))?, body.has_jwt))
+    let source = body.to_legacy_source(&caller, id)?;
+    let change = IntentionChange::Update { partition: call.partition()?, destination, source };
+    Ok(Change { change, has_jwt: body.has_jwt })
 }
 
-async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
+/// Decodes the write or the deletion of an intention by its source and destination.
+pub(super) fn decode_exact(call: &Call) -> Result<Change, HttpError> {
+    require_connect(call)?;
+    let mut pair = IntentionPair::from_query(call)?;
     call.require_datacenter()?;
+    if call.method == Method::DELETE {
+        let IntentionPair { caller, destination } = pair;
+        return Ok(Change {
+            change: IntentionChange::Delete { caller, destination },
+            has_jwt: false,
+        });
+    }
     let mut body = call.decode_body(DECODE_FAILED, intention::read)?;
     for (in_body, in_url, name) in [
         (&mut body.source, &pair.caller.service.name, "SourceName"),
@@ -161,29 +167,35 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     body.require_matches_url(&pair.caller, &pair.destination)?;
     let IntentionPair { caller, destination } = pair;
     let source = body.to_source(&caller)?;
-    let meta = body.meta;
-    let partition = destination.tenancy.partition.clone();
-    let path_check = PathCheck::of_source(&source);
-    apply_change(call, IntentionChange::Put { destination, source, meta }).await?;
-    let mut reply = with_jwt_warning(call.json(&true)?, body.has_jwt);
-    if let Some(check) = path_check
-        && let Some(warning) = check.warning(call, &partition).await
-    {
-        reply = reply.with_warning(&warning);
+    let change = IntentionChange::Put { destination, source, meta: body.meta };
+    Ok(Change { change, has_jwt: body.has_jwt })
+}
+
+impl Change {
+    /// Applies the change, and responds with `body` and the warnings.
+    async fn apply(self, call: &Call, body: &Value) -> Result<Reply, HttpError> {
+        let Self { change, has_jwt } = self;
+        // Read options have no effect on a write, but must be valid.
+        call.read_options()?;
+        let referenced = references::of_intention(&change);
+        let path_check = match &change {
+            IntentionChange::Put { destination, source, .. } => {
+                PathCheck::of_source(source).zip(Some(destination.tenancy.partition.clone()))
+            }
+            _ => None,
+        };
+        call.operate(ChangeIntention(change)).await?;
+        let mut reply = call.json(body)?;
+        // The body is not rejected, because responses include the field and clients send it back.
+        if has_jwt {
+            reply = reply
+                .with_warning("JWT is ignored here; set it in the service-intentions config entry");
+        }
+        if let Some((check, partition)) = path_check
+            && let Some(warning) = check.warning(call, &partition).await
+        {
+            reply = reply.with_warning(&warning);
+        }
+        Ok(Box::pin(references::warn(call, referenced, reply)).await)
     }
-    Ok(reply)
-}
-
-/// Adds a warning that the body's JWT requirement is ignored, if it has one. The body is not
-/// rejected, because responses include the `JWT` field and clients send it back.
-fn with_jwt_warning(reply: Reply, has_jwt: bool) -> Reply {
-    const JWT_IGNORED_WARNING: &str =
-        "JWT is ignored here; set it in the service-intentions config entry";
-    if has_jwt { reply.with_warning(JWT_IGNORED_WARNING) } else { reply }
-}
-
-async fn apply_change(call: &Call, change: IntentionChange) -> Result<(), HttpError> {
-    // Read options have no effect on a write, but must be valid.
-    call.read_options()?;
-    Ok(call.operate(ChangeIntention(change)).await?)
 }

@@ -63,10 +63,12 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         let remedy = "omit it (in the UI, empty \"Token expires in\") for a token without expiry";
         Box::pin(upgrade::require(&call, &request.partition, "ExpiresIn", remedy)).await?;
     }
+    request.group = peering_group::requested(request.group, &request.meta)?;
     let group = request.group.as_ref();
     let check = peering_group::before_peering(&call, &request.partition, &request.peer_name, group);
     let membership = Box::pin(check).await?;
     let reuse = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
+    let ignored_meta = Box::pin(ignored_meta_warning(&call, &request)).await;
     let origin = loopback_origin(&call).filter(|_| request.server_external_addresses.is_empty());
     let (token, mut warnings, report, expires_at) =
         if let Some(access) = extra.resolve(&call, &request.partition)? {
@@ -89,10 +91,29 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         warning.push_str(&origin);
     }
     warnings.extend(reuse);
+    warnings.extend(ignored_meta);
     warnings.extend(membership);
     let peering_token = token.map(|token| token.expose().clone());
     let reply = call.json(&PeeringTokenResponse { peering_token, expires_at, report })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Warns that a new token leaves the metadata of an existing peering as it is, as in Consul.
+async fn ignored_meta_warning(call: &Call, request: &GenerateToken) -> Option<String> {
+    if request.meta.is_empty() {
+        return None;
+    }
+    let query =
+        query::PeeringGet { partition: request.partition.clone(), name: request.peer_name.clone() };
+    let stored = call.read_non_blocking(&query).await.ok()?.into_parts().0?;
+    let Peering { name, state, meta, .. } = &stored.peering;
+    let is_ignored = request.meta.iter().any(|(key, value)| meta.get(key) != Some(value));
+    (state.is_live() && is_ignored).then(|| {
+        format!(
+            "Meta (-meta) is not stored, because the peering {name} exists and keeps its own; to \
+             change it, delete the peering and peer again"
+        )
+    })
 }
 
 /// Names the configuration file that makes this server advertise a loopback address, because that
@@ -146,6 +167,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         let remedy = "omit it and export nothing to the peer";
         Box::pin(upgrade::require(&call, &request.partition, "OneWay", remedy)).await?;
     }
+    request.group = peering_group::requested(request.group, &request.meta)?;
     let group = request.group.as_ref();
     let check = peering_group::before_peering(&call, &request.partition, &request.peer_name, group);
     let membership = Box::pin(check).await?;
@@ -160,9 +182,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
 
 /// `GET`, `DELETE /v1/peering/NAME`
 pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
-    let name = PeerName::from(call.required_suffix("Must specify a name to fetch.")?);
-    call.cluster().require_peering()?;
-    let partition = call.partition()?;
+    let (partition, name) = addressed(&call)?;
     if call.method == Method::DELETE {
         let warnings = name_reuse::before_deletion(&call, &partition, &name).await;
         call.operate(DeletePeering { partition, name }).await?;
@@ -193,6 +213,13 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
         }
         None => Err(HttpError::not_found(format!("Peering not found for {name:?}"))),
     }
+}
+
+/// Returns the partition and the name of the peering that the path names.
+pub(super) fn addressed(call: &Call) -> Result<(model::Str, PeerName), HttpError> {
+    let name = PeerName::from(call.required_suffix("Must specify a name to fetch.")?);
+    call.cluster().require_peering()?;
+    Ok((call.partition()?, name))
 }
 
 /// `GET /v1/peerings`, with or without a trailing slash. `?partition=*` lists the peerings of all

@@ -1,10 +1,12 @@
 //! `/v1/operator/peering-group`: the membership of peer groups. It is separate from the terms, so
 //! that a client which replaces those cannot remove it.
 
+use std::collections::BTreeMap;
+
 use http::Method;
 use model::{
     PeerName, Str,
-    peering::{GroupStatus, group_reference, validate_group},
+    peering::{GroupStatus, group_reference, requested_group, validate_group},
 };
 use server::{RequirePeerGroups, RpcError};
 use state::{Command, query};
@@ -14,20 +16,15 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// `GET`, `PUT`, `DELETE /v1/operator/peering-group/NAME`
 pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
-    call.require_datacenter()?;
-    let name = PeerName::from(call.required_suffix("Must specify the name of a peer.")?).folded();
+    let name = peer_name(&call)?;
     let partition = call.partition()?;
-    let group = if call.method == Method::PUT {
-        let read = |fields: &mut Fields<'_, '_>| fields.text("Group");
-        Some(call.decode_body("Error parsing the peer group: ", read)?)
-    } else if call.method == Method::DELETE {
-        None
-    } else {
+    if call.method == Method::GET {
         // An unknown name is not an error, so that status 404 identifies an agent without groups.
         let query = query::PeerGroupGet { partition, name };
         let (status, meta) = call.read(&query).await?.into_parts();
         return Ok(call.json(&status)?.with_meta(&meta));
-    };
+    }
+    let group = decode(&call)?;
     let warnings = Box::pin(prepare(&call, &partition, &name, group.as_ref())).await?;
     let command = Command::PeerGroupPut { partition, name: name.clone(), group };
     if !call.apply_command(command).await?.is_success() {
@@ -39,9 +36,39 @@ pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     Ok(warnings.iter().fold(call.json(&true)?, |reply, warning| reply.with_warning(warning)))
 }
 
+/// Returns the command of a write, without applying it.
+pub(super) async fn plan(call: &Call) -> Result<Command, HttpError> {
+    let name = peer_name(call)?;
+    let partition = call.partition()?;
+    let group = decode(call)?;
+    Box::pin(prepare(call, &partition, &name, group.as_ref())).await?;
+    Ok(Command::PeerGroupPut { partition, name, group })
+}
+
+/// Returns the peer or group that the path of a request about terms or groups names.
+pub(super) fn peer_name(call: &Call) -> Result<PeerName, HttpError> {
+    call.require_datacenter()?;
+    Ok(PeerName::from(call.required_suffix("Must specify the name of a peer.")?).folded())
+}
+
+/// Returns the group of a `PUT`, or `None` for a `DELETE`.
+fn decode(call: &Call) -> Result<Option<Str>, HttpError> {
+    let read = |fields: &mut Fields<'_, '_>| fields.text("Group");
+    let decode = || call.decode_body("Error parsing the peer group: ", read);
+    (call.method == Method::PUT).then(decode).transpose()
+}
+
 /// Reads the optional `Group` of a request that creates a peering.
 pub(super) fn read_field(fields: &mut Fields<'_, '_>) -> Option<Str> {
     Some(fields.text("Group")).filter(|group| !group.is_empty())
+}
+
+/// Returns the group that such a request names, in that field or in its `Meta`.
+pub(super) fn requested(
+    field: Option<Str>,
+    meta: &BTreeMap<Str, Str>,
+) -> Result<Option<Str>, HttpError> {
+    requested_group(field, meta).map_err(|error| HttpError::bad_request(error.to_string()))
 }
 
 /// Checks the `Group` of a request that creates a peering, and returns the warnings.
@@ -91,14 +118,9 @@ async fn prepare(
     if let Some(group) = group {
         validate_group(group).map_err(|error| HttpError::bad_request(error.to_string()))?;
     }
-    // A leader of 0.5.0 cannot decode the operation, which is an invalid request too.
-    match call.operate(RequirePeerGroups { partition: partition.clone() }).await {
-        Err(RpcError::InvalidRequest(cause)) => {
-            return Err(HttpError::bad_request(format!(
-                "peer groups need Proconsul 0.6.0 or later on all servers, without \
-                 raft_max_apply_version; finish the upgrade. Nothing was changed. Cause: {cause}"
-            )));
-        }
+    let check = RequirePeerGroups { partition: partition.clone() };
+    match call.operate(check).await.map_err(RequirePeerGroups::explain) {
+        Err(RpcError::InvalidRequest(text)) => return Err(HttpError::bad_request(text)),
         result => result?,
     }
     let mut warnings = Vec::new();

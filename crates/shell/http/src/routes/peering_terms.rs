@@ -28,8 +28,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
 
 /// `GET`, `PUT`, `PATCH`, `DELETE /v1/operator/peering-terms/NAME`
 pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
-    call.require_datacenter()?;
-    let name = PeerName::from(call.required_suffix("Must specify the name of a peer.")?).folded();
+    let name = peering_group::peer_name(&call)?;
     if call.method == Method::PUT {
         return Box::pin(replace(&call, &decode(&call, name)?)).await;
     }
@@ -45,6 +44,30 @@ pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     let query = query::PeeringTermsGet { partition: none.partition.clone(), name };
     let (stored, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(stored.as_deref().unwrap_or(&none))?.with_meta(&meta))
+}
+
+/// Returns the command of a write, without applying it.
+pub(super) async fn plan(call: &Call) -> Result<Command, HttpError> {
+    let name = peering_group::peer_name(call)?;
+    let terms = match call.method {
+        Method::DELETE => PeeringTerms::new(call.partition()?, name),
+        Method::PATCH => merge(call, &decode(call, name)?).await?.0,
+        _ => decode(call, name)?,
+    };
+    command(&terms, cas_param(call)?)
+}
+
+fn command(terms: &PeeringTerms, cas: Option<u64>) -> Result<Command, HttpError> {
+    terms.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
+    Ok(Command::PeeringTermsPut { terms: terms.clone(), cas })
+}
+
+/// Gives rejected terms status 400.
+pub(super) fn write_error(error: RpcError) -> HttpError {
+    match error {
+        RpcError::Rejected(ApplyError::PeeringTerms(cause)) => HttpError::bad_request(cause),
+        error => error.into(),
+    }
 }
 
 fn decode(call: &Call, name: PeerName) -> Result<PeeringTerms, HttpError> {
@@ -108,14 +131,7 @@ async fn patch(call: &Call, given: &PeeringTerms) -> Result<Reply, HttpError> {
 
 /// Returns `false` if `cas` does not match.
 async fn write(call: &Call, terms: &PeeringTerms, cas: Option<u64>) -> Result<bool, HttpError> {
-    terms.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
-    let command = Command::PeeringTermsPut { terms: terms.clone(), cas };
-    match call.apply_command(command).await {
-        Err(RpcError::Rejected(ApplyError::PeeringTerms(cause))) => {
-            Err(HttpError::bad_request(cause))
-        }
-        result => Ok(result?.is_success()),
-    }
+    Ok(call.apply_command(command(terms, cas)?).await.map_err(write_error)?.is_success())
 }
 
 /// Builds the response to a committed write, which a failure of these reads must not fail.

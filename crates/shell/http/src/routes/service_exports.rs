@@ -13,8 +13,10 @@ use state::{
 use syntax::decoder::Fields;
 use uuid::Uuid;
 
+use super::config::references;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
+const MISSING_NAME: &str = "resource.id.name is required";
 /// The error message for a caller that lacks read permission on one of an export's services.
 const PERMISSION_DENIED: &str =
     "Permission denied: exports need 'service:read' on every service that they name";
@@ -34,10 +36,10 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
 
 /// `GET`, `PUT`, `DELETE /api/multicluster/v2/exportedservices/NAME?version=`
 pub(super) async fn by_name(call: Call) -> Result<Reply, HttpError> {
-    let name = call.required_suffix("resource.id.name is required")?;
+    let name = call.required_suffix(MISSING_NAME)?;
     match call.method {
         Method::PUT => put(&call, name).await,
-        Method::DELETE => delete(&call, name).await,
+        Method::DELETE => delete(&call).await,
         _ => get(&call, name).await,
     }
 }
@@ -54,8 +56,14 @@ async fn get(call: &Call, name: Str) -> Result<Reply, HttpError> {
     }
 }
 
-async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
+/// Returns the command of a `PUT` or a `DELETE`, without applying it.
+pub(super) fn plan(call: &Call) -> Result<Command, HttpError> {
+    let name = call.required_suffix(MISSING_NAME)?;
     call.require_datacenter()?;
+    if call.method == Method::DELETE {
+        let cas = call.number_param("version")?;
+        return Ok(Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas });
+    }
     let invalid = |error: ValidationError| HttpError::bad_request(error.to_string());
     // An invalid name is reported in preference to an undecodable body.
     validate_resource_name(&name).map_err(invalid)?;
@@ -66,18 +74,19 @@ async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     export.generation = Uuid::new_v4().to_string().into();
     let mut command = Command::ServiceExportPut { export, cas: call.number_param("version")? };
     command.validate(None).map_err(invalid)?;
-    apply_versioned_command(call, command).await?;
-    Ok(warn_if_overridden(call, &tenancy.partition, get(call, name).await?).await)
+    Ok(command)
 }
 
-async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {
-    call.require_datacenter()?;
-    let cas = call.number_param("version")?;
-    apply_versioned_command(
-        call,
-        Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas },
-    )
-    .await?;
+async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
+    let command = plan(call)?;
+    let referenced = references::of_command(&command);
+    apply_versioned_command(call, command).await?;
+    let reply = warn_if_overridden(call, &call.tenancy()?.partition, get(call, name).await?).await;
+    Ok(Box::pin(references::warn(call, referenced, reply)).await)
+}
+
+async fn delete(call: &Call) -> Result<Reply, HttpError> {
+    apply_versioned_command(call, plan(call)?).await?;
     let reply = Reply::from_status(StatusCode::NO_CONTENT);
     Ok(warn_if_overridden(call, &call.tenancy()?.partition, reply).await)
 }

@@ -69,3 +69,38 @@ async fn a_member_has_the_intentions_of_its_group_whatever_happens_to_its_terms(
     assert!(moved.headers["x-consul-warning"].contains("check its spelling"));
     assert!(cluster.get(matching).await.json()["db"][0].is_null());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_meta_of_a_request_sets_the_group() {
+    let cluster = Cluster::with_config("").await;
+    let generate = async |fields: &str| {
+        cluster
+            .call("POST", "/v1/peering/token", &format!(r#"{{"PeerName": "west"{fields}}}"#))
+            .await
+    };
+    let read = async || cluster.get("/v1/peering/west?details").await.json();
+    for path in ["/v1/peering/token", "/v1/peering/establish"] {
+        let body = r#"{"PeerName": "west", "Group": "banks", "Meta": {"proconsul-group": "shops"}"#;
+        let token = if path.ends_with("token") { "" } else { r#", "PeeringToken": "x""# };
+        let conflict = cluster.call("POST", path, &format!("{body}{token}}}")).await;
+        assert!(
+            conflict.status == 400 && conflict.body.contains("omit either"),
+            "{}",
+            conflict.body
+        );
+    }
+    let shops = r#", "Meta": {"proconsul-group": "shops"}"#;
+    assert_eq!(generate(shops).await.status, 200);
+    let stored = read().await;
+    assert_eq!(stored["Group"], "shops");
+    assert_eq!(stored["Meta"], serde_json::json!({"proconsul-group": "shops"}));
+    assert!(!generate(shops).await.headers["x-consul-warning"].contains("Meta"));
+
+    assert_eq!(cluster.call("DELETE", "/v1/operator/peering-group/west", "").await.status, 200);
+    assert_eq!(generate("").await.status, 200);
+    assert!(read().await["Group"].is_null());
+
+    let ignored = generate(r#", "Meta": {"tier": "gold"}"#).await;
+    assert!(ignored.headers["x-consul-warning"].contains("Meta (-meta) is not stored"));
+    assert_eq!(read().await["Meta"], stored["Meta"]);
+}

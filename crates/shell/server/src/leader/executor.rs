@@ -5,6 +5,8 @@ mod config_trial;
 mod confinement;
 mod gateway_certificate;
 mod peer_limits;
+mod permissions;
+mod preview;
 mod running;
 mod transact;
 mod unprivileged;
@@ -18,10 +20,10 @@ use model::{
 use raft::rt;
 use state::{
     Accepted, ApplyError, CatalogWrite, Command, GatewayId, Reply, RequestId, Store,
-    UNVERIFIED_GATEWAYS_VERSION, gateway_verification::registered_gateways, spelling::Extent,
+    UNVERIFIED_GATEWAYS_VERSION, gateway_verification::registered_gateways,
 };
 
-use self::{config_trial::ConfigTrial, running::RunningRequests};
+use self::{config_trial::ConfigTrial, preview::Previewer, running::RunningRequests};
 use crate::{
     Operation, Outcome, RpcError, TxnOutcome,
     acl::{AclResolver, check_caller_kind},
@@ -31,6 +33,7 @@ use crate::{
         tunnel_reports::TunnelReports,
     },
     operation::OperationRouter,
+    peers::SharedView,
     replica::{Replica, accessor::attribute_to},
     status::StatusReporter,
     write_cost::{self, ConfigCost},
@@ -49,6 +52,7 @@ pub(crate) struct Executor {
     running: RunningRequests,
     config_cost: ConfigCost,
     config_trial: ConfigTrial,
+    previewer: Arc<Previewer>,
     pub(crate) tunnel_reports: Arc<TunnelReports>,
 }
 
@@ -58,8 +62,12 @@ impl Executor {
         acl: Arc<AclResolver>,
         operations: Arc<OperationRouter>,
         status: StatusReporter,
+        leader: Arc<dyn SharedView>,
     ) -> Self {
+        let previewer =
+            Previewer::new(replica.clone(), acl.clone(), operations.proxies.clone(), leader);
         Self {
+            previewer: Arc::new(previewer),
             replica,
             acl,
             operations,
@@ -115,6 +123,9 @@ impl Executor {
                 self.require_operator_read(caller)?;
                 LeaderResponse::ServerHealth(self.status.health())
             }
+            LeaderRequest::Preview(request) => {
+                LeaderResponse::Preview(Box::pin(self.previewer.run(caller, request)).await?)
+            }
         })
     }
 
@@ -127,17 +138,7 @@ impl Executor {
         let mut is_unprivileged = false;
         if self.replica.options().acl.enabled {
             let required = command.required_permissions(&self.replica.store());
-            let extent = match command {
-                Command::Register(_)
-                | Command::Deregister(_)
-                | Command::GatewayVerify(_)
-                | Command::GatewayTunnelsPut { .. } => Extent::Instance,
-                _ => Extent::Service,
-            };
-            let identity = self.acl.resolve(caller)?;
-            self.acl.authorize_spellings(caller, &identity, &required, extent)?;
-            confinement::check_command(&identity, command)?;
-            self.authorize_export(caller, command)?;
+            permissions::authorize(&self.acl, &self.replica, caller, command, &required)?;
             is_unprivileged = required.is_unconditional();
         } else if !command.is_unrestricted_without_acls() {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
@@ -185,18 +186,6 @@ impl Executor {
             .await
     }
 
-    /// Requires for a v2 export the permission of the config entry that is generated from it.
-    fn authorize_export(&self, caller: &Caller, command: &Command) -> Result<(), RpcError> {
-        let partition = match command {
-            _ if !self.replica.options().acl.enforces_export_permission => return Ok(()),
-            Command::ServiceExportPut { export, .. } => &export.partition,
-            Command::ServiceExportDelete { tenancy, .. } => &tenancy.partition,
-            _ => return Ok(()),
-        };
-        let tenancy = Tenancy::of_partition(partition);
-        self.acl.require(caller, &Permission::unnamed(Resource::Mesh, Access::Write, &tenancy))
-    }
-
     /// Returns a replacement for `command` that marks its mesh gateways as unverified, if it
     /// registers a mesh gateway and the caller lacks `mesh:write`.
     fn as_unverified(&self, caller: &Caller, command: &Command) -> Option<Box<Command>> {
@@ -235,6 +224,10 @@ impl Executor {
             LeaderRequest::RaftConfiguration | LeaderRequest::ServerHealth => {
                 self.require_operator_read(caller)
             }
+            LeaderRequest::Preview(request) => request
+                .writes
+                .iter()
+                .try_for_each(|it| self.acl.require(caller, &it.required_permissions(&store))),
         }
     }
 

@@ -11,6 +11,7 @@ use state::{
 use crate::{
     RpcError,
     forward::{Attempt, Credentials, Effect},
+    leader::preview::{PreviewRequest, PreviewResponse},
     operation::{Operation, Outcome},
     read::engine::{Consistency, LeaderContact},
     status::{ClusterStatus, ServerHealth},
@@ -50,6 +51,7 @@ pub(crate) enum LeaderRequest {
     Operation(Operation),
     RaftConfiguration,
     ServerHealth,
+    Preview(PreviewRequest),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -59,6 +61,7 @@ pub(crate) enum LeaderResponse {
     Operation(Outcome),
     RaftConfiguration(ClusterStatus),
     ServerHealth(Vec<ServerHealth>),
+    Preview(Box<PreviewResponse>),
     /// The leader did not run a first attempt, because replies after its `known_index` were
     /// evicted: it may have been delayed, and one of those replies may be that of its own retry.
     Outdated,
@@ -151,7 +154,8 @@ impl LeaderRequest {
             Self::Txn(operations) => validate_txn(operations, Some(max_value_size)),
             // Operations apply their other rules when they run.
             Self::Operation(operation) => validate_storable(&*operation),
-            Self::RaftConfiguration | Self::ServerHealth => Ok(()),
+            // A preview validates each write in its turn, to report which one is invalid.
+            Self::RaftConfiguration | Self::ServerHealth | Self::Preview(_) => Ok(()),
         }
     }
 
@@ -159,7 +163,7 @@ impl LeaderRequest {
         match self {
             Self::Command(_) | Self::Txn(_) => Effect::Deduplicated,
             Self::Operation(operation) => operation.effect(),
-            Self::RaftConfiguration | Self::ServerHealth => Effect::None,
+            Self::RaftConfiguration | Self::ServerHealth | Self::Preview(_) => Effect::None,
         }
     }
 }
@@ -186,4 +190,5 @@ responses! {
     into_outcome: Operation => Outcome,
     into_status: RaftConfiguration => ClusterStatus,
     into_health: ServerHealth => Vec<ServerHealth>,
+    into_preview: Preview => Box<PreviewResponse>,
 }

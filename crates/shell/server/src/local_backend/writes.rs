@@ -11,7 +11,8 @@ use state::{
 
 use super::LocalBackend;
 use crate::{
-    ClusterStatus, Consistency, Operation, Outcome, RpcError, ServerHealth, TxnOutcome,
+    ClusterStatus, Consistency, Operation, Outcome, PreviewRequest, PreviewResponse, RpcError,
+    ServerHealth, TxnOutcome,
     forward::{Failure, Leader, LeaderRoute},
     leader::request::{
         Forwarded, LeaderRequest, LeaderResponse, SUBMIT, Served, Submission, TxnResponse,
@@ -107,6 +108,14 @@ impl LocalBackend {
         caller: &Caller,
     ) -> Result<Vec<ServerHealth>, RpcError> {
         Box::pin(self.submit(caller, LeaderRequest::ServerHealth)).await?.into_health()
+    }
+
+    pub(crate) async fn preview(
+        &self,
+        caller: &Caller,
+        request: PreviewRequest,
+    ) -> Result<Box<PreviewResponse>, RpcError> {
+        Box::pin(self.submit(caller, LeaderRequest::Preview(request))).await?.into_preview()
     }
 
     /// Serves [`SUBMIT`] with one attempt. The request is boxed, because each nested future would
@@ -252,5 +261,6 @@ const fn is_read_locally(request: &LeaderRequest) -> bool {
             | LeaderRequest::Operation(Operation::RenewSession(_))
             | LeaderRequest::RaftConfiguration
             | LeaderRequest::ServerHealth
+            | LeaderRequest::Preview(_)
     )
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    ConfigEntry, Tenancy,
+    ConfigEntry, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
     config_entry::{EntryKind, ServiceIntentions},
     intention::{IntentionChange, IntentionError, Service},
@@ -23,7 +23,7 @@ pub struct ChangeIntention(pub IntentionChange);
 impl ChangeIntention {
     /// Returns the required permission: intention write access to the destination service. An
     /// unknown intention UUID requires no permission, because the change fails anyway.
-    pub(super) fn required_permissions(&self, store: &Store) -> Required {
+    pub(crate) fn required_permissions(&self, store: &Store) -> Required {
         match resolve_destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {
                 Permission::named(Resource::Intention, Write, &tenancy, name.as_shared())
@@ -32,6 +32,36 @@ impl ChangeIntention {
             Err(_) => Required::Nothing,
         }
     }
+
+    pub(crate) fn destination(&self, store: &Store) -> Result<Service, RpcError> {
+        resolve_destination(&self.0, store).map_err(|error| invalid(&error))
+    }
+
+    /// Returns the check-and-set command for the entry in `store`, or `None` if nothing changes.
+    pub(crate) fn command(
+        &self,
+        store: &Store,
+        now: Timestamp,
+    ) -> Result<Option<Command>, RpcError> {
+        let destination = self.destination(store)?;
+        let old = intentions_entry(store, &destination);
+        let old = old.as_deref().and_then(ServiceIntentions::of);
+        let Some(new) = self.0.apply(old, now).map_err(|error| invalid(&error))? else {
+            return Ok(None);
+        };
+        let cas = Some(old.map_or(0, |old| old.modify_index));
+        let Service { name, tenancy } = destination;
+        Ok(Some(if new.sources.is_empty() {
+            let kind = ServiceIntentions::KIND.into();
+            Command::ConfigDelete { tenancy, kind, name: name.into(), cas }
+        } else {
+            Command::ConfigPut { tenancy, entry: ConfigEntry::ServiceIntentions(new), cas }
+        }))
+    }
+}
+
+fn invalid(error: &IntentionError) -> RpcError {
+    RpcError::InvalidRequest(error.to_string())
 }
 
 /// Applies an intention change with check-and-set, preserving concurrent changes to the same entry.
@@ -40,9 +70,7 @@ pub(super) async fn change_intention(
     request: RequestId,
     params: ChangeIntention,
 ) -> Result<(), RpcError> {
-    let ChangeIntention(change) = params;
     replica.wait_ready().await?;
-    let failed = |error| RpcError::InvalidRequest(format!("{error}"));
     for attempt in 0..MAX_ATTEMPTS {
         // Each attempt may commit a different command, so each needs its own request ID.
         let RequestId(high, low) = request;
@@ -50,24 +78,7 @@ pub(super) async fn change_intention(
         if replica.is_applied(id)? {
             return Ok(());
         }
-        let store = replica.store();
-        let destination = resolve_destination(&change, &store).map_err(failed)?;
-        let old = intentions_entry(&store, &destination);
-        let old = old.as_deref().and_then(ServiceIntentions::of);
-        let Some(new) = change.apply(old, replica.now()).map_err(failed)? else { return Ok(()) };
-        let cas = Some(old.map_or(0, |old| old.modify_index));
-        let Service { name, tenancy } = destination;
-        let command = if new.sources.is_empty() {
-            Command::ConfigDelete {
-                tenancy,
-                kind: ServiceIntentions::KIND.into(),
-                name: name.into(),
-                cas,
-            }
-        } else {
-            let entry = ConfigEntry::ServiceIntentions(new);
-            Command::ConfigPut { tenancy, entry, cas }
-        };
+        let Some(command) = params.command(&replica.store(), replica.now())? else { return Ok(()) };
         if replica.commit(id, command).await?.is_success() {
             return Ok(());
         }

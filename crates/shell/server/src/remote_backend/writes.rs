@@ -6,7 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use state::{Accepted, Command};
 
 use crate::{
-    RpcError,
+    PreviewRequest, PreviewResponse, RpcError,
     archives::{self, ArchiveUpload, RestoreMode, RestoreOptions, SaveArchive, SavedArchive},
     forward::{Effect, Forwarder, ServerRoute},
     leader::request::{
@@ -78,6 +78,14 @@ impl<R: ServerRoute> RemoteWrites<R> {
         caller: &Caller,
     ) -> Result<Vec<ServerHealth>, RpcError> {
         self.submit(caller, &LeaderRequest::ServerHealth).await?.into_health()
+    }
+
+    pub(crate) async fn preview(
+        &self,
+        caller: &Caller,
+        request: PreviewRequest,
+    ) -> Result<Box<PreviewResponse>, RpcError> {
+        self.submit(caller, &LeaderRequest::Preview(request)).await?.into_preview()
     }
 
     pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {
