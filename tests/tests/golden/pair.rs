@@ -187,7 +187,11 @@ impl ClusterPair {
         let [stdout, stderr] =
             [stdout, stderr].map(|path| std::fs::read(path).map_err(describe_error));
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        Ok(Response::Command { exit, stdout: text(stdout?), stderr: text(stderr?) })
+        Ok(Response::Command {
+            exit,
+            stdout: text(stdout?),
+            stderr: without_effects(&text(stderr?)),
+        })
     }
 }
 
@@ -243,4 +247,11 @@ fn agent_config(cluster: Cluster, names: NameSet) -> Value {
         "raft_protocol": 3,
         "performance": {"raft_multiplier": 1},
     })
+}
+
+/// Removes the notice with which a write ends if it removed access. Its text depends on timing.
+fn without_effects(stderr: &str) -> String {
+    let starts = ["Removed access:", "Ended calls:", "Cannot be judged:", "Calls may have ended:"];
+    let lines = stderr.split_inclusive('\n');
+    lines.take_while(|line| !starts.iter().any(|start| line.starts_with(start))).collect()
 }

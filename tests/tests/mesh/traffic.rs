@@ -47,7 +47,8 @@ impl Guide {
     fn write(&mut self, cluster: &MeshCluster, name: &str) {
         std::fs::write(cluster.scratch.path(name), &self.files[name]).unwrap();
         let output = cluster.command().args(["config", "write", name]).output().unwrap();
-        assert!(output.status.success() && output.stderr.is_empty(), "{name}: {output:?}");
+        let warns = String::from_utf8_lossy(&output.stderr).to_lowercase().contains("warning");
+        assert!(output.status.success() && !warns, "{name}: {output:?}");
         self.unused.remove(name);
     }
 

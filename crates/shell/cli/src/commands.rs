@@ -28,6 +28,7 @@ pub(crate) mod migrate;
 pub(crate) mod monitor;
 pub(crate) mod operator;
 pub(crate) mod peering;
+mod preview;
 pub(crate) mod reload;
 pub(crate) mod rtt;
 pub(crate) mod services;

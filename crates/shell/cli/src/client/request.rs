@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::dial::dial;
 use super::error::{ClientError, transport_reason};
@@ -90,6 +90,15 @@ impl<'a> Request<'a> {
     pub(crate) fn bytes(mut self, bytes: Vec<u8>) -> Self {
         self.body = Some(bytes.into());
         self
+    }
+
+    /// Describes the request as an element of the body of `POST /v1/preview`.
+    pub(crate) fn planned(&self) -> Value {
+        let mut planned = json!({ "Method": self.method.as_str(), "Path": self.path_and_query() });
+        if let Some(Ok(body)) = self.body.as_deref().map(serde_json::from_slice) {
+            planned["Body"] = body;
+        }
+        planned
     }
 
     /// Sends the request and returns the response, regardless of its status.

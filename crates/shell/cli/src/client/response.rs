@@ -40,7 +40,7 @@ impl Response {
         if self.status == 404 { Ok(None) } else { self.require_ok().map(Some) }
     }
 
-    pub(super) fn status_error(&self) -> ClientError {
+    pub(crate) fn status_error(&self) -> ClientError {
         let body = String::from_utf8_lossy(&self.body).trim().to_owned();
         ClientError::Status { code: self.status, body }
     }

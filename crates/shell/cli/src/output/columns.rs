@@ -9,12 +9,21 @@ where
     R: IntoIterator<Item = C>,
     C: Into<String>,
 {
+    spaced_table(rows, 2)
+}
+
+/// Formats rows as [`table`] does, with `gap` spaces between columns.
+pub(crate) fn spaced_table<R, C>(rows: impl IntoIterator<Item = R>, gap: usize) -> String
+where
+    R: IntoIterator<Item = C>,
+    C: Into<String>,
+{
     let rows: Vec<Vec<String>> = rows
         .into_iter()
         .map(|row| row.into_iter().map(|cell| terminal::escape_cell(cell.into().trim())).collect())
         .collect();
     let widths = column_widths(&rows);
-    let lines: Vec<String> = rows.iter().map(|row| format_row(row, &widths, 2)).collect();
+    let lines: Vec<String> = rows.iter().map(|row| format_row(row, &widths, gap)).collect();
     lines.join("\n")
 }
 

@@ -118,8 +118,7 @@ fn help_flag_prints_to_stdout_and_succeeds() {
         let (exit, stdout, stderr) = run_consul(line);
         assert_eq!((exit, stderr.as_str()), (0, ""));
         assert!(stdout.starts_with("Usage: consul peering list [options]\n\n  "), "{stdout}");
-        let command_options =
-            stdout.find("\nCommand Options\n\n  -format=<string>\n     ").unwrap();
+        let command_options = stdout.find("\nCommand Options\n\n  -detailed\n     ").unwrap();
         let http_options =
             stdout.find("`consul help http-options`)\n\n  -ca-file -ca-path ").unwrap();
         assert!(command_options < http_options, "command options should come first: {stdout}");
@@ -131,7 +130,7 @@ fn help_flag_prints_to_stdout_and_succeeds() {
 fn help_after_double_dash_is_positional() {
     let (exit, stdout, stderr) = run_consul(&["config", "write", "--", "-h", "x"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
-    assert!(stderr.starts_with("Must provide exactly one positional argument"));
+    assert!(stderr.starts_with("Nothing was written: -h: "), "{stderr}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod server;
 
 mod acl;
 mod config;
+mod config_sets;
 mod connect;
 mod debug;
 mod escaping;
@@ -24,6 +25,7 @@ mod operator;
 mod peering;
 mod peering_quota;
 mod peering_terms;
+mod preview;
 mod services;
 mod shell;
 mod snapshot;

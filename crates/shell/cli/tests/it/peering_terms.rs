@@ -128,3 +128,18 @@ fn a_suspension_by_the_group_is_shown_and_blocks_a_resume() {
     }
     assert!(run(&server, "peering resume -name east").stderr.contains("group:shops is suspended"));
 }
+
+#[test]
+fn set_prints_the_end_date_that_is_in_effect_for_a_member() {
+    let shared = json!({"Name": "group:shops", "EndsAt": "2090-06-30T00:00:00Z"});
+    let server = MockServer::start(vec![
+        MockResponse::get(PATH, json!({"Name": "east"})),
+        MockResponse::get(GROUP_PATH, json!({"Group": "shops", "Terms": shared})),
+        MockResponse::put(PATH, true),
+    ]);
+    let later = run(&server, "peering terms set -name east -ends 2091-06-30").stdout;
+    assert!(later.contains("2090-06-30T00:00:00Z (from group:shops)"), "{later}");
+    assert!(later.contains("earlier end date of group:shops holds"), "{later}");
+    let earlier = run(&server, "peering terms set -name east -ends 2089-06-30").stdout;
+    assert!(earlier.ends_with("2089-06-30T00:00:00Z (own)\n"), "{earlier}");
+}

@@ -7,6 +7,12 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
+/// The route that a write requests first. Unless it is scripted, the server responds as an agent
+/// without it does, and does not record the request.
+pub(crate) const PREVIEW_PATH: &str = "/v1/preview";
+/// The status that stands for no response.
+const NEVER: u16 = 0;
+
 /// A scripted response for one method and path, regardless of the query string.
 #[derive(Clone, Debug)]
 pub(crate) struct MockResponse {
@@ -42,6 +48,11 @@ impl MockResponse {
 
     pub(crate) fn bytes(method: &str, path: &str, body: &[u8]) -> Self {
         Self { body: body.to_vec(), ..Self::new(method, path, 200, "") }
+    }
+
+    /// Leaves the request unanswered, and its connection open.
+    pub(crate) fn never(method: &str, path: &str) -> Self {
+        Self::new(method, path, NEVER, "")
     }
 
     pub(crate) fn index(mut self, index: u64) -> Self {
@@ -119,7 +130,16 @@ fn serve(
     let mut writer = stream;
     while let Some(request) = read_request(&mut reader) {
         let response = next_response(&request, &mut responses.lock().unwrap());
-        recorded.lock().unwrap().push(request);
+        let is_preview = request.line.starts_with(&format!("POST {PREVIEW_PATH}"));
+        let response = if is_preview && response.path.is_empty() {
+            MockResponse::new("", "", 404, "")
+        } else {
+            recorded.lock().unwrap().push(request);
+            response
+        };
+        if response.status == NEVER {
+            continue;
+        }
         let index = response.index.map_or_else(String::new, |i| format!("X-Consul-Index: {i}\r\n"));
         let header = response.header.as_ref();
         let header = header.map_or_else(String::new, |(name, text)| format!("{name}: {text}\r\n"));

@@ -3,6 +3,7 @@
 use super::entry::decode_file;
 use super::require_flag;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::commands::preview::{EntryId, PreviewFlags};
 use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -17,6 +18,7 @@ pub(crate) struct Delete {
     kind: String,
     name: String,
     cas: CasFlags,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Delete {
@@ -43,21 +45,30 @@ impl Subcommand for Delete {
         let doc = "Use a check-and-set operation: delete the entry only if its current ModifyIndex \
              matches -modify-index.";
         self.cas.bind(set, doc);
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         self.validate_flags()?;
         let (kind, name) = self.resolve_kind_and_name(call)?;
         let entry_id = format!("{kind}/{name}");
         let client = call.client(&self.http)?;
         let request = self.cas.apply(client.delete(&format!("/v1/config/{kind}/{name}")));
-        let response =
-            request.send_ok().await.context(&format!("Error deleting config entry {entry_id}"))?;
+        let context = format!("Error deleting config entry {entry_id}");
+        let writes = [request.planned()];
+        if previewer.is_dry_run() {
+            return previewer.dry_run(&client, &writes, &context).await;
+        }
+        let effects = previewer.effects(&client, &writes).await;
+        let response = request.send_ok().await.context(&context)?;
         // The agent responds with `true` or `false` only for a check-and-set.
         if self.cas.enabled && !response.json::<bool>().unwrap_or(false) {
             return Err(Failure::new(format!("Config entry not deleted: {entry_id}")));
         }
-        Ok(Report::line(format!("Config entry deleted: {entry_id}")).warnings(response.warnings()))
+        let report = Report::line(format!("Config entry deleted: {entry_id}"));
+        let way_back = previewer.way_back.entries(&effects, &[EntryId::new(&kind, &name)]);
+        Ok(effects.add_to(report.warnings(response.warnings()), &way_back))
     }
 }
 

@@ -7,6 +7,8 @@ use syntax::{
     hcl::{self, HclError, HclErrorKind},
 };
 
+use crate::commands::preview::EntryId;
+
 /// A parsed config entry, ready to be sent to the agent.
 #[derive(Debug, PartialEq)]
 pub(super) struct ParsedEntry {
@@ -96,6 +98,15 @@ fn find_key<'a>(body: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 impl ParsedEntry {
+    pub(super) fn id(&self) -> EntryId {
+        let field = |name| find_key(&self.body, name).and_then(Value::as_str).unwrap_or_default();
+        EntryId {
+            partition: field("Partition").to_owned(),
+            namespace: field("Namespace").to_owned(),
+            ..EntryId::new(&self.kind, &self.name)
+        }
+    }
+
     /// Returns a warning if the entry weakens mutual TLS.
     pub(super) fn permissive_mtls_warning(&self) -> Option<&'static str> {
         let field_matches =

@@ -6,11 +6,15 @@ use model::{FullName, InvalidFullName};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::row::IntentionRow;
+use super::row::{IntentionRow, entry_id};
 use crate::{
     client::{
-        ApiErrorKind, Client, ClientError,
+        ApiErrorKind, Client, ClientError, Request,
         flags::{ClientFlags, FlagGroups},
+    },
+    commands::{
+        peering::group,
+        preview::{self, PreviewError, PreviewFlags, Previewer},
     },
     goflag::FlagSet,
     help::HelpPage,
@@ -27,6 +31,7 @@ pub(crate) struct Create {
     file: bool,
     replace: bool,
     meta: BTreeMap<String, String>,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Create {
@@ -68,81 +73,187 @@ impl Subcommand for Create {
             "meta",
             "Metadata for the intention, in the form key=value. Can be repeated.",
         );
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         if self.allow && self.deny {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
         let bodies = self.build_request_bodies(call).context("Error")?;
         let client = call.client(&self.http)?;
+        if previewer.is_dry_run() {
+            return self.dry_run(&client, &previewer, bodies).await;
+        }
         for (body, row) in bodies {
-            let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
-            let existing = if self.replace {
-                let text = format!(
-                    "Error looking up intention for replacement with source \"{}\" and destination \"{}\"",
-                    row.source(),
-                    row.destination()
-                );
-                find_intention(&client, &endpoints).await.context(&text)?
-            } else {
-                None
-            };
-            if let Some(existing) = existing {
-                let text = format!(
-                    "Error replacing intention with source \"{}\" and destination \"{}\"",
-                    row.source(),
-                    row.destination()
-                );
-                if existing.permissions.is_some_and(|list| !list.is_empty()) {
-                    return Err(Failure::new(format!(
-                        "{text}: its L7 permissions would be lost; edit them with 'consul config \
-                         write', or run 'consul intention delete' first"
-                    )));
-                }
-                upsert_intention(&client, endpoints, &body).await.context(&text)?;
-                continue;
-            }
-            let context = format!("Error creating intention \"{}\"", row.summary());
-            match client.post("/v1/connect/intentions").json(&body).send_ok().await {
-                // The legacy endpoint cannot edit a config entry, so fall back to an upsert.
-                Err(error)
-                    if error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
-                {
-                    // Consul's servers return this error for a duplicate too, which the upsert
-                    // would overwrite.
-                    if !self.replace
-                        && find_intention(&client, &endpoints).await.context(&context)?.is_some()
-                    {
-                        return Err(Failure::new(format!(
-                            "{context}: duplicate intention found; add -replace to overwrite it"
-                        )));
-                    }
-                    upsert_intention(&client, endpoints, &body).await
-                }
-                created => created.map(drop),
-            }
-            .context(&context)?;
-            call.print(&Report::line(format!("Created: {}", row.summary())));
-            let partition = body["DestinationPartition"].as_str().unwrap_or_default();
-            let check =
-                crate::commands::peering::group::warning(&client, &row.source_peer, partition);
-            if let Some(warning) = check.await {
-                call.print_stderr(&format!("Warning: {warning}"));
-            }
+            let write = self.plan(&client, body, row).await?;
+            call.print(&self.send(&client, &previewer, write).await?);
         }
         Ok(Report::silent())
     }
 }
 
-async fn upsert_intention(
-    client: &Client,
+/// The route by which an intention is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    /// Creates an intention with an ID, as Consul's command does.
+    Legacy,
+    /// Adds a source to a config entry, which the legacy route cannot edit.
+    Add,
+    Replace,
+}
+
+/// The write of one intention.
+struct IntentionWrite {
+    body: Value,
+    row: IntentionRow,
+    /// The qualified source and destination.
     endpoints: [String; 2],
-    body: &Value,
-) -> Result<(), ClientError> {
-    let [source, destination] = endpoints;
-    let request = client.put("/v1/connect/intentions/exact").query("source", source);
-    request.query("destination", destination).json(body).send_ok().await.map(drop)
+    route: Route,
+}
+
+impl IntentionWrite {
+    fn request<'a>(&self, client: &'a Client) -> Request<'a> {
+        if self.route == Route::Legacy {
+            return client.post("/v1/connect/intentions").json(&self.body);
+        }
+        let [source, destination] = &self.endpoints;
+        let request = client.put("/v1/connect/intentions/exact").query("source", source);
+        request.query("destination", destination).json(&self.body)
+    }
+
+    fn describe_ends(&self) -> String {
+        format!("source \"{}\" and destination \"{}\"", self.row.source(), self.row.destination())
+    }
+
+    fn error_context(&self) -> String {
+        if self.route == Route::Replace {
+            format!("Error replacing intention with {}", self.describe_ends())
+        } else {
+            format!("Error creating intention \"{}\"", self.row.summary())
+        }
+    }
+
+    fn duplicate_error(&self) -> Failure {
+        let context = self.error_context();
+        Failure::new(format!("{context}: duplicate intention found; add -replace to overwrite it"))
+    }
+}
+
+impl Create {
+    async fn plan(
+        &self,
+        client: &Client,
+        body: Value,
+        row: IntentionRow,
+    ) -> Result<IntentionWrite, Failure> {
+        let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
+        let mut write = IntentionWrite { body, row, endpoints, route: Route::Legacy };
+        if !self.replace {
+            return Ok(write);
+        }
+        let context =
+            format!("Error looking up intention for replacement with {}", write.describe_ends());
+        if let Some(existing) = find_intention(client, &write.endpoints).await.context(&context)? {
+            write.route = Route::Replace;
+            if existing.permissions.is_some_and(|list| !list.is_empty()) {
+                return Err(Failure::new(format!(
+                    "{}: its L7 permissions would be lost; edit them with 'consul config write', \
+                     or run 'consul intention delete' first",
+                    write.error_context()
+                )));
+            }
+        }
+        Ok(write)
+    }
+
+    /// Switches `write` to the route for config entries if `error` calls for that, and otherwise
+    /// fails with it.
+    async fn fall_back(
+        &self,
+        client: &Client,
+        write: &mut IntentionWrite,
+        error: ClientError,
+    ) -> Result<(), Failure> {
+        let context = write.error_context();
+        if write.route != Route::Legacy
+            || error.api_error_kind() != Some(ApiErrorKind::IntentionInConfigEntry)
+        {
+            return Err(error).context(&context);
+        }
+        // Consul's servers return this error for a duplicate too, which the upsert would overwrite.
+        if !self.replace
+            && find_intention(client, &write.endpoints).await.context(&context)?.is_some()
+        {
+            return Err(write.duplicate_error());
+        }
+        write.route = Route::Add;
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        client: &Client,
+        previewer: &Previewer,
+        mut write: IntentionWrite,
+    ) -> Result<Report, Failure> {
+        let (effects, response) = loop {
+            let request = write.request(client);
+            let effects = previewer.effects(client, &[request.planned()]).await;
+            match request.send_ok().await {
+                Ok(response) => break (effects, response),
+                Err(error) => self.fall_back(client, &mut write, error).await?,
+            }
+        };
+        let [source, destination] = &write.endpoints;
+        let (report, way_back) = if write.route == Route::Replace {
+            let entry = entry_id(destination);
+            (Report::silent(), previewer.way_back.entries(&effects, entry.as_slice()))
+        } else {
+            let report = Report::line(format!("Created: {}", write.row.summary()));
+            (report, vec![previewer.way_back.intention_delete(source, destination)])
+        };
+        let mut warnings: Vec<String> = response.warnings().map(str::to_owned).collect();
+        // An agent of 0.6.0 does not check the references of a single intention.
+        if warnings.is_empty() {
+            let partition = write.body["DestinationPartition"].as_str().unwrap_or_default();
+            warnings.extend(group::warning(client, &write.row.source_peer, partition).await);
+        }
+        Ok(effects.add_to(report.warnings(warnings.iter().map(String::as_str)), &way_back))
+    }
+
+    /// Previews all intentions together, each by the route that its real write would take.
+    async fn dry_run(
+        &self,
+        client: &Client,
+        previewer: &Previewer,
+        bodies: Vec<(Value, IntentionRow)>,
+    ) -> Result<Report, Failure> {
+        let mut writes: Vec<IntentionWrite> = Vec::new();
+        for (body, row) in bodies {
+            let mut write = self.plan(client, body, row).await?;
+            // The real command would find the intention of an earlier file.
+            if writes.iter().any(|earlier| earlier.endpoints == write.endpoints) {
+                if !self.replace {
+                    return Err(write.duplicate_error());
+                }
+                write.route = Route::Replace;
+            }
+            writes.push(write);
+        }
+        loop {
+            let planned: Vec<Value> =
+                writes.iter().map(|it| it.request(client).planned()).collect();
+            match preview::fetch(client, &planned).await {
+                Ok(previewed) => return Ok(previewer.report(&previewed)),
+                Err(PreviewError::Rejected { index, error }) if index < writes.len() => {
+                    self.fall_back(client, &mut writes[index], error).await?;
+                }
+                Err(error) => return Err(error.failure("Error creating intention")),
+            }
+        }
+    }
 }
 
 async fn find_intention(

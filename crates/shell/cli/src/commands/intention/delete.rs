@@ -1,6 +1,8 @@
 //! `consul intention delete`.
 
+use super::row::entry_id;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::commands::preview::PreviewFlags;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
@@ -9,6 +11,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 #[derive(Default)]
 pub(crate) struct Delete {
     http: ClientFlags,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Delete {
@@ -27,9 +30,11 @@ impl Subcommand for Delete {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         let client = call.client(&self.http)?;
         let (request, not_found_notice) = match call.args.as_slice() {
             [id] => (client.delete(&format!("/v1/connect/intentions/{id}")), None),
@@ -44,11 +49,20 @@ impl Subcommand for Delete {
             }
             _ => return Err(Failure::new("command requires exactly 1 or 2 arguments")),
         };
-        request.send_ok().await.context("Error deleting the intention")?;
+        let context = "Error deleting the intention";
+        let writes = [request.planned()];
+        if previewer.is_dry_run() {
+            let report = previewer.dry_run(&client, &writes, context).await?;
+            return Ok(not_found_notice.into_iter().fold(report, Report::notice));
+        }
+        let effects = previewer.effects(&client, &writes).await;
+        request.send_ok().await.context(context)?;
+        let entry = call.args.get(1).and_then(|destination| entry_id(destination));
+        let way_back = previewer.way_back.entries(&effects, entry.as_slice());
         // The exit code stays 0, as in Consul: scripts rely on deletion being idempotent.
         Ok(match not_found_notice {
             Some(remark) => Report::silent().notice(remark),
-            None => Report::text("Intention deleted."),
+            None => effects.add_to(Report::text("Intention deleted."), &way_back),
         })
     }
 }

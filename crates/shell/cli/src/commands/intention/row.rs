@@ -2,9 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use model::FullName;
+use model::{
+    FullName,
+    config_entry::{EntryKind, ServiceIntentions},
+};
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::commands::preview::EntryId;
+
+/// Returns the config entry that holds the intentions of `destination`, a qualified name.
+pub(super) fn entry_id(destination: &str) -> Option<EntryId> {
+    let FullName { partition, namespace, name, .. } = FullName::parse_lenient(destination).ok()?;
+    Some(EntryId {
+        partition: partition.to_owned(),
+        namespace: namespace.to_owned(),
+        ..EntryId::new(ServiceIntentions::KIND, name)
+    })
+}
 
 /// An intention in an API response. Fields have defaults because older servers omit some.
 #[derive(Debug, Default, Deserialize)]

@@ -3,7 +3,7 @@
 use model::peering::{GroupStatus, referenced_group, validate_group};
 use serde_json::json;
 
-use crate::client::Client;
+use crate::client::{Client, Request};
 use crate::report::{Failure, ResultExt};
 
 pub(super) const HELP: &str = "Peer group to join. The exports, intentions and terms for \
@@ -44,18 +44,11 @@ pub(super) async fn check_flag(
     Ok(())
 }
 
-/// Sets or clears a peer's group, and returns the warnings.
-pub(super) async fn set(
-    client: &Client,
-    name: &str,
-    group: Option<&str>,
-) -> Result<Vec<String>, Failure> {
+/// Returns the request that sets or clears a peer's group.
+pub(super) fn set_request<'a>(client: &'a Client, name: &str, group: Option<&str>) -> Request<'a> {
     let path = format!("{API_PATH}/{name}");
-    let request = match group {
+    match group {
         Some(group) => client.put(&path).json(&json!({ "Group": group })),
         None => client.delete(&path),
-    };
-    let context = format!("Error changing the group of {name}");
-    let response = request.send_ok().await.context(&context)?;
-    Ok(response.warnings().map(str::to_owned).collect())
+    }
 }

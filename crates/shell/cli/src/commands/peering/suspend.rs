@@ -4,6 +4,7 @@ use model::peering::{PeeringTerms, referenced_group};
 
 use super::{NAME_HELP, fetch_peering, group, not_found_error, require_flag, terms};
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::commands::preview::PreviewFlags;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
@@ -16,6 +17,7 @@ pub(crate) type Resume = SetSuspended<false>;
 pub(crate) struct SetSuspended<const SUSPENDED: bool> {
     http: ClientFlags,
     name: String,
+    preview: PreviewFlags,
 }
 
 const SUSPEND_PAGE: HelpPage = HelpPage {
@@ -46,9 +48,11 @@ impl<const SUSPENDED: bool> Subcommand for SetSuspended<SUSPENDED> {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.string(&mut self.name, "name", NAME_HELP);
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
         // Terms accept any name, so a mistyped one would otherwise seem to succeed.
@@ -79,6 +83,6 @@ impl<const SUSPENDED: bool> Subcommand for SetSuspended<SUSPENDED> {
             stored.suspended = SUSPENDED;
             Ok(format!("{name} is {}", if SUSPENDED { "suspended" } else { "resumed" }))
         };
-        terms::update(&client, name, change).await
+        terms::update(&client, &previewer, name, change).await
     }
 }

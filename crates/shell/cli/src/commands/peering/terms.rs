@@ -1,6 +1,7 @@
 //! `consul peering terms`: shows and changes the terms for peers.
 
 mod set;
+mod way_back;
 
 pub(crate) use set::Set;
 
@@ -12,6 +13,7 @@ use serde_json::json;
 use super::{FORMAT_HELP, Format, NAME_HELP, group, parse_format, require_flag};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::commands::preview::{PreviewFlags, Previewer};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::go_json::Layout;
@@ -48,19 +50,28 @@ async fn fetch<T: serde::de::DeserializeOwned>(client: &Client, path: &str) -> R
 /// Changes a peer's terms with a compare-and-set. `change` returns the text to report.
 pub(super) async fn update(
     client: &Client,
+    previewer: &Previewer,
     name: &str,
     change: impl Fn(&mut PeeringTerms) -> Result<String, Failure>,
 ) -> Result<Report, Failure> {
     let context = format!("Error changing the terms of {name}");
     let path = format!("{API_PATH}/{name}");
     for _ in 0..MAX_ATTEMPTS {
-        let mut terms: PeeringTerms = fetch(client, &path).await?;
+        let stored: PeeringTerms = fetch(client, &path).await?;
+        let mut terms = stored.clone();
         let text = change(&mut terms)?;
         terms.validate().context(&context)?;
         let request = client.put(&path).query("cas", terms.modify_index.to_string());
-        let response = request.json(&json!(terms)).send_ok().await.context(&context)?;
+        let request = request.json(&json!(terms));
+        let writes = [request.planned()];
+        if previewer.is_dry_run() {
+            return previewer.dry_run(client, &writes, &context).await;
+        }
+        let effects = previewer.effects(client, &writes).await;
+        let response = request.send_ok().await.context(&context)?;
         if response.json::<bool>().context(&context)? {
-            return Ok(Report::text(text).warnings(response.warnings()));
+            let way_back = way_back::commands(&previewer.way_back, &stored, &terms);
+            return Ok(effects.add_to(Report::text(text).warnings(response.warnings()), &way_back));
         }
     }
     Err(Failure::new(format!("{context}: they were changed concurrently; try again")))
@@ -225,6 +236,7 @@ impl Subcommand for List {
 pub(crate) struct Delete {
     http: ClientFlags,
     name: String,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Delete {
@@ -242,9 +254,11 @@ impl Subcommand for Delete {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.string(&mut self.name, "name", NAME_HELP);
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
         let clear = |terms: &mut PeeringTerms| {
@@ -257,6 +271,6 @@ impl Subcommand for Delete {
             *terms = PeeringTerms { modify_index: terms.modify_index, ..none };
             Ok(text)
         };
-        update(&client, name, clear).await
+        update(&client, &previewer, name, clear).await
     }
 }

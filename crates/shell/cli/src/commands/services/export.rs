@@ -6,9 +6,10 @@ use syntax::strconv::quote;
 
 use crate::{
     client::{
-        ApiErrorKind, Client, ClientError, Response, flag_or_env,
+        ApiErrorKind, Client, ClientError, flag_or_env,
         flags::{ClientFlags, FlagGroups},
     },
+    commands::preview::{self, PreviewError, PreviewFlags, Previewer},
     goflag::FlagSet,
     help::HelpPage,
     report::{Failure, Report, ResultExt},
@@ -17,6 +18,7 @@ use crate::{
 
 /// Name of the default partition and namespace.
 const DEFAULT_NAME: &str = "default";
+pub(super) const WRITE_CONTEXT: &str = "Error writing config entry";
 pub(super) const LITERAL_NAME: &str = "a slash in -name is part of the service's own name; for a \
     service in a namespace, use -namespace NAMESPACE -name SERVICE";
 
@@ -26,6 +28,7 @@ pub(crate) struct Export {
     name: String,
     peers: String,
     partitions: String,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Export {
@@ -54,9 +57,11 @@ impl Subcommand for Export {
             "consumer-partitions",
             "Comma-separated names of the admin partitions to export the service to.",
         );
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         let consumers = self.consumers()?;
         let client = call.client(&self.http)?;
         let resolve = |flag, variable| flag_or_env(flag, call.environment, variable);
@@ -64,33 +69,30 @@ impl Subcommand for Export {
         let entry_name =
             entry_name.map_or_else(|| DEFAULT_NAME.to_owned(), |name| name.to_lowercase());
         let namespace = resolve(&self.http.namespace, "CONSUL_NAMESPACE").unwrap_or_default();
-        let mut response = self.write(&client, &entry_name, &namespace, &consumers).await?;
+        let mut result =
+            self.write(&client, &previewer, &entry_name, &namespace, &consumers).await?;
         // The entry is named after its partition. If the agent chose another one than `default`,
         // it rejects the name and gives the right one.
-        let kind = response.as_ref().err().and_then(ClientError::api_error_kind);
+        let kind = result.as_ref().err().and_then(ClientError::api_error_kind);
         if let Some(ApiErrorKind::WrongExportsName { partition }) = kind {
             let partition = partition.to_owned();
-            response = self.write(&client, &partition, &namespace, &consumers).await?;
+            result = self.write(&client, &previewer, &partition, &namespace, &consumers).await?;
         }
-        let context = "Error writing config entry";
-        let response = response.context(context)?;
-        if !response.json::<bool>().context(context)? {
-            return Err(Failure::new("Config entry was changed during update. Please try again"));
-        }
-        let report = Report::line(self.success_message()).warnings(response.warnings());
+        let report = result.context(WRITE_CONTEXT)?;
         Ok(report.warnings(self.name.contains('/').then_some(LITERAL_NAME).into_iter()))
     }
 }
 
 impl Export {
-    /// Reads and extends the entry, and returns the result of writing it.
+    /// Reads and extends the entry, and returns the result of writing it, or of a dry run.
     async fn write(
         &self,
         client: &Client,
+        previewer: &Previewer,
         entry_name: &str,
         namespace: &str,
         consumers: &[Value],
-    ) -> Result<Result<Response, ClientError>, Failure> {
+    ) -> Result<Result<Report, ClientError>, Failure> {
         let read_context = &*format!("Error reading config entry exported-services/{entry_name}");
         let response = client
             .get(&format!("/v1/config/exported-services/{entry_name}"))
@@ -109,7 +111,23 @@ impl Export {
             return Err(Failure::new(format!("{read_context}: unexpected structure")));
         }
         let request = client.put("/v1/config").query("cas", index.to_string());
-        Ok(request.json(&entry.into()).send_ok().await)
+        let request = request.json(&entry.into());
+        if previewer.is_dry_run() {
+            return match preview::fetch(client, &[request.planned()]).await {
+                Ok(previewed) => Ok(Ok(previewer.report(&previewed))),
+                Err(PreviewError::Rejected { error, .. }) => Ok(Err(error)),
+                Err(error) => Err(error.failure(WRITE_CONTEXT)),
+            };
+        }
+        // The write only adds consumers, so it has no removal to preview.
+        let response = match request.send_ok().await {
+            Ok(response) => response,
+            Err(error) => return Ok(Err(error)),
+        };
+        if !response.json::<bool>().context(WRITE_CONTEXT)? {
+            return Err(Failure::new("Config entry was changed during update. Please try again"));
+        }
+        Ok(Ok(Report::line(self.success_message()).warnings(response.warnings())))
     }
 
     /// Returns the consumers to add, in the config entry's format.

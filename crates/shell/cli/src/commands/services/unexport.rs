@@ -9,13 +9,16 @@ use model::{
 use serde_json::json;
 use syntax::strconv::quote;
 
-use super::export::{LITERAL_NAME, parse_consumers};
+use super::export::{LITERAL_NAME, WRITE_CONTEXT, parse_consumers};
 use crate::{
     client::{
         Client, flag_or_env,
         flags::{ClientFlags, FlagGroups},
     },
-    commands::peering::group,
+    commands::{
+        peering::group,
+        preview::{EntryId, PreviewFlags},
+    },
     goflag::FlagSet,
     help::HelpPage,
     report::{Failure, Report, ResultExt},
@@ -28,6 +31,7 @@ pub(crate) struct Unexport {
     name: String,
     peers: String,
     partitions: String,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Unexport {
@@ -58,9 +62,11 @@ impl Subcommand for Unexport {
             "consumer-partitions",
             "Comma-separated names of the admin partitions that lose the service.",
         );
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         let consumers = parse_consumers(&self.name, &self.peers, &self.partitions)?;
         let client = call.client(&self.http)?;
         let namespace = flag_or_env(&self.http.namespace, call.environment, "CONSUL_NAMESPACE");
@@ -93,7 +99,12 @@ impl Subcommand for Unexport {
         }
         let names: Vec<String> = consumers.iter().map(describe).collect();
         let subject = format!("service {} to {}", quote(&self.name), names.join(", "));
-        if entry == *stored {
+        let is_unchanged = entry == *stored;
+        // Write an empty entry instead of deleting it, which would activate any v2 resources.
+        let request = client.put("/v1/config").query("cas", stored.modify_index.to_string());
+        let request = request.json(&json!(ConfigEntry::ExportedServices(entry)));
+        let writes = [request.planned()];
+        if is_unchanged {
             // A service's own name may contain a slash, so `-name` cannot be a full name.
             let mut parts = self.name.rsplit('/');
             if let (Some(name), Some(namespace)) = (parts.next(), parts.next())
@@ -104,19 +115,30 @@ impl Subcommand for Unexport {
                     "Nothing was changed, and {export} still applies: {LITERAL_NAME}"
                 )));
             }
-            let report =
-                Report::line(format!("Nothing was changed: there is no export of {subject}"));
+            let report = if previewer.is_dry_run() {
+                let report = previewer.dry_run(&client, &writes, WRITE_CONTEXT).await?;
+                report.notice(format!("There is no export of {subject}"))
+            } else {
+                Report::line(format!("Nothing was changed: there is no export of {subject}"))
+            };
             return Ok(report.warnings(self.name.contains('/').then_some(LITERAL_NAME).into_iter()));
         }
-        // Write an empty entry instead of deleting it, which would activate any v2 resources.
-        let context = "Error writing config entry";
-        let request = client.put("/v1/config").query("cas", stored.modify_index.to_string());
-        let request = request.json(&json!(ConfigEntry::ExportedServices(entry)));
-        let response = request.send_ok().await.context(context)?;
-        if !response.json::<bool>().context(context)? {
+        if previewer.is_dry_run() {
+            return previewer.dry_run(&client, &writes, WRITE_CONTEXT).await;
+        }
+        let effects = previewer.effects(&client, &writes).await;
+        let response = request.send_ok().await.context(WRITE_CONTEXT)?;
+        if !response.json::<bool>().context(WRITE_CONTEXT)? {
             return Err(Failure::new("Config entry was changed during update. Please try again"));
         }
-        Ok(Report::line(format!("Stopped exporting {subject}")).warnings(response.warnings()))
+        let report = Report::line(format!("Stopped exporting {subject}"));
+        let id = EntryId {
+            partition: stored.tenancy.partition().to_string(),
+            namespace: DEFAULT.to_owned(),
+            ..EntryId::new(ExportedServices::KIND, &stored.name)
+        };
+        let way_back = previewer.way_back.entries(&effects, &[id]);
+        Ok(effects.add_to(report.warnings(response.warnings()), &way_back))
     }
 }
 

@@ -1,16 +1,19 @@
 //! `consul peering terms set`.
 
-use model::peering::{PeeringTerms, parse_end_date};
+use model::peering::{GroupStatus, PeeringTerms, parse_end_date, referenced_group};
+use syntax::shell::quoted;
 
+use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::commands::peering::{NAME_HELP, group, require_flag};
+use crate::commands::preview::{PreviewFlags, Previewer};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::report::{Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
 /// The value that removes a term.
-const UNSET: &str = "unset";
+pub(super) const UNSET: &str = "unset";
 
 #[derive(Default)]
 pub(crate) struct Set {
@@ -25,6 +28,7 @@ pub(crate) struct Set {
     hide_instances: Option<bool>,
     max_rate: Option<String>,
     max_connections: Option<String>,
+    preview: PreviewFlags,
 }
 
 impl Subcommand for Set {
@@ -65,24 +69,52 @@ impl Subcommand for Set {
         let open =
             "Maximum number of open connections, for each exported service and mesh gateway.";
         set.optional_string(&mut self.max_connections, "max-connections", "count", open);
+        self.preview.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let previewer = self.preview.start(call, &self.http)?;
         let name = require_flag(&self.name, "name")?;
         self.check_flags()?;
         let client = call.client(&self.http)?;
-        let Some(flag) = self.group.as_deref() else {
-            return super::update(&client, name, |terms| self.apply(terms)).await;
+        if let Some(flag) = self.group.as_deref() {
+            return set_group(&client, &previewer, name, (flag != UNSET).then_some(flag)).await;
+        }
+        // A server of 0.5.0 rejects this read, and has no groups.
+        let status = match referenced_group(name) {
+            Some(_) => None,
+            None => group::fetch(&client, name).await.ok().flatten(),
         };
-        let joined = (flag != UNSET).then_some(flag);
-        group::check_flag(&client, name, "", joined).await?;
-        let warnings = group::set(&client, name, joined).await?;
-        let text = match joined {
-            Some(group) => format!("{name} is a member of group:{group}"),
-            None => format!("{name} is in no group"),
-        };
-        Ok(Report::line(text).warnings(warnings.iter().map(String::as_str)))
+        let status = status.unwrap_or_default();
+        super::update(&client, &previewer, name, |terms| self.apply(terms, &status)).await
     }
+}
+
+async fn set_group(
+    client: &Client,
+    previewer: &Previewer,
+    name: &str,
+    joined: Option<&str>,
+) -> Result<Report, Failure> {
+    group::check_flag(client, name, "", joined).await?;
+    let context = format!("Error changing the group of {name}");
+    let request = group::set_request(client, name, joined);
+    let writes = [request.planned()];
+    if previewer.is_dry_run() {
+        return previewer.dry_run(client, &writes, &context).await;
+    }
+    let effects = previewer.effects(client, &writes).await;
+    let former = if effects.need_notice() { group::fetch(client, name).await.ok() } else { None };
+    let response = request.send_ok().await.context(&context)?;
+    let text = match joined {
+        Some(group) => format!("{name} is a member of group:{group}"),
+        None => format!("{name} is in no group"),
+    };
+    let way_back = former.flatten().map(|status| {
+        let group = quoted(status.group.as_deref().unwrap_or(UNSET));
+        previewer.way_back.peering(&format!("terms set -name {} -group {group}", quoted(name)))
+    });
+    Ok(effects.add_to(Report::line(text).warnings(response.warnings()), way_back.as_slice()))
 }
 
 impl Set {
@@ -109,7 +141,8 @@ impl Set {
         }
     }
 
-    fn apply(&self, terms: &mut PeeringTerms) -> Result<String, Failure> {
+    /// Changes `terms`, and describes those that are then in effect for a peer with this `status`.
+    fn apply(&self, terms: &mut PeeringTerms, status: &GroupStatus) -> Result<String, Failure> {
         if let Some(text) = self.ends.as_deref() {
             let end = (text != UNSET).then(|| parse_end_date(text)).transpose();
             terms.ends_at = end.map_err(|error| Failure::new(format!("Invalid -ends: {error}")))?;
@@ -142,7 +175,16 @@ impl Set {
             })?;
         }
         let name = &self.name;
-        let mut text = super::format_terms(&format!("Terms for {name}"), terms);
+        let mut text = super::format_with_group(name, terms, status);
+        if let Some(group) = status.terms.as_deref().filter(|_| self.ends.is_some())
+            && terms.with_group(group).ends_at != terms.ends_at
+        {
+            let group = &group.name;
+            text += &format!(
+                "\nThe earlier end date of {group} holds; change that one, or take {name} out of \
+                 the group"
+            );
+        }
         if terms.suspended {
             text += &format!("\n{name} stays suspended until you run consul peering resume");
         }
@@ -153,8 +195,8 @@ impl Set {
 #[test]
 fn added_import_extends_a_list_but_creates_none() {
     let set = Set { added_imports: vec!["api".into(), "DB".into()], ..Set::default() };
-    assert!(set.apply(&mut PeeringTerms::default()).is_err());
+    assert!(set.apply(&mut PeeringTerms::default(), &GroupStatus::default()).is_err());
     let mut terms = PeeringTerms { imports: Some(vec!["db".into()]), ..PeeringTerms::default() };
-    assert!(set.apply(&mut terms).is_ok());
+    assert!(set.apply(&mut terms, &GroupStatus::default()).is_ok());
     assert_eq!(terms.imports.unwrap().join(" "), "db api");
 }
