@@ -16,6 +16,7 @@ pub(crate) mod catalog;
 mod changes;
 mod cluster_login;
 mod config;
+mod config_history;
 mod coordinate;
 mod cutover;
 pub(crate) mod debug;
@@ -195,6 +196,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/catalog/gateway-services/", [GET], gateways::services),
     endpoint!("/v1/config", [PUT], config::put),
     endpoint!("/v1/config/", [GET, DELETE], config::entry),
+    endpoint!("/v1/config-history/", [GET, DELETE], config_history::entry),
     endpoint!("/v1/preview", [POST], preview::preview),
     endpoint!("/v1/discovery-chain/", [GET, POST], discovery_chain::chain),
     endpoint!("/v1/exported-services", [GET], exports::list_exported),

@@ -2,14 +2,18 @@
 
 mod delete;
 mod entry;
+mod history;
 mod list;
 mod read;
+mod rollback;
 mod unexported;
 mod write;
 
 pub(crate) use delete::Delete;
+pub(crate) use history::History;
 pub(crate) use list::List;
 pub(crate) use read::Read;
+pub(crate) use rollback::Rollback;
 pub(crate) use write::Write;
 
 use crate::help::HelpPage;
@@ -25,6 +29,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
         "$ consul config write exports.hcl",
         "$ consul config read -kind exported-services -name default",
         "$ consul config list -kind service-intentions",
+        "$ consul config rollback -kind exported-services -name default",
         "$ consul config delete -kind exported-services -name default",
     ],
 };

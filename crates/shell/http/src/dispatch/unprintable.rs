@@ -25,6 +25,7 @@ const ACCEPTED: [(Method, &[&str]); 3] = [
             "/v1/catalog/node-services/",
             "/v1/catalog/node/",
             "/v1/catalog/service/",
+            "/v1/config-history/",
             "/v1/config/",
             "/v1/coordinate/node/",
             "/v1/health/checks/",
@@ -49,7 +50,7 @@ const ACCEPTED: [(Method, &[&str]); 3] = [
             "/v1/agent/service/maintenance/",
         ],
     ),
-    (Method::DELETE, &["/v1/config/", KV]),
+    (Method::DELETE, &["/v1/config-history/", "/v1/config/", KV]),
 ];
 const KV: &str = "/v1/kv/";
 const EMPTY_RESULTS: [&[u8]; 3] = [b"[]", b"null", br#"{"Node":null,"Services":null}"#];
