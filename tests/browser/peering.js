@@ -101,6 +101,9 @@ test("a peer's page changes its terms, overwrites no other change, and suspends 
   await press("Save terms");
   await expect(page.getByText("This was modified after you opened it.")).isVisible();
   await press("Save terms");
+  // A new server cannot know who used the imports that the allow-list removes.
+  await expect(page.getByText("This change may end calls that the preview cannot see.")).isVisible();
+  await press("Continue anyway");
   const saved = await first.waitFor(path, (terms) => terms.Imports);
   assert.deepEqual([saved.EndsAt, saved.Imports, saved.HideInstances], ["2099-06-30T00:00:00Z", ["api", "billing"], true]);
 

@@ -19,3 +19,4 @@ await import("./mesh.js");
 await import("./shell.js");
 await import("./accessible.js");
 await import("./traffic.js");
+await import("./preview.js");

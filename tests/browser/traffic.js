@@ -72,9 +72,19 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   assert.deepEqual(await findViolations(pages), []);
   await pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("link", { name: /^Rate in the last hour/ }).click();
   await checkChart(pages, "service-resolver quotes created", () => configure("service-resolver", { ConnectTimeout: "7s" }));
-  await pages.goto(second.page(`peers?delete=${first.name}`));
-  await expect(pages.getByRole("dialog").getByText(/^Calls from broker to .*quotes will fail/)).isVisible();
   await configure("service-defaults", { Protocol: "http" });
   await allShow("OK", /req\/s/);
+
+  const endedCall = pages.getByRole("group", { name: "Effect on calls" }).getByText(/broker → .*quotes: .* req\/s\)$/);
+  await pages.goto(second.page(`peers?delete=${first.name}`));
+  await expect(endedCall).isVisible();
+  await pages.goto(first.page(`peers/${second.name}`));
+  await pages.getByText("Suspend", { exact: true }).click();
+  await expect(endedCall).isVisible();
+  await pages.goto(first.page(`peers/${second.name}/export`));
+  await pages.getByRole("checkbox", { name: "quotes", exact: true }).uncheck();
+  await pages.getByRole("button", { name: "Export services" }).click();
+  await expect(endedCall).isVisible();
+  assert.equal((await first.request("GET", "/v1/config/exported-services/default")).Services.length, 1);
   assertNoPageErrors();
 });

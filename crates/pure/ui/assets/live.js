@@ -28,6 +28,10 @@
 //         login          logs in, then opens this URL or the one in the `then` parameter
 //         intention      shows its `confirmation` before replacing an intention, which the
 //                        `confirms` button accepts
+//         confirmation-only
+//                        has no input, so its `preview` is shown when its dialog or `details` opens
+// any     preview        makes its form ask before a write that may end calls. A value is the query
+//                        string of a peering form, of which only the change of group is previewed
 // field   kind           `path`: omitted from the JSON; `list`: an array of words; `each`: the
 //                        JSON in `each` per word; `piece`: the value if checked, else `off`;
 //                        `flag`: a boolean; `text`: untrimmed text
@@ -47,7 +51,7 @@ import { loadPage, initPage, navigate, openDialog, togglePause, refresh, resume,
 import { showPlan } from "./script/plan.js";
 import { runDueReports } from "./script/reports.js";
 import { submitQuery, submitTestRequest } from "./script/shell.js";
-import { send, sendDryRun } from "./script/send.js";
+import { previewConfirmation, send, sendDryRun } from "./script/send.js";
 import { authFetch, initSession, hasToken } from "./script/session.js";
 
 /** @typedef {import("./script/elements.js").Field} Field */
@@ -189,6 +193,9 @@ document.addEventListener("change", (event) => {
   const field = /** @type {Field} */ (event.target);
   if ("go" in field.dataset) navigate(field.value).catch(reportOffline);
 });
+
+// This event does not bubble.
+document.addEventListener("toggle", ({ target }) => target instanceof HTMLDetailsElement && target.open && previewConfirmation(target), true);
 
 // Hidden tabs release their connection. Browsers allow six per server, so a seventh tab would
 // otherwise hang.

@@ -68,6 +68,7 @@ const SCRIPTS: &[&str] = &[
     include_str!("../assets/script/page.js"),
     include_str!("../assets/script/intention.js"),
     include_str!("../assets/script/plan.js"),
+    include_str!("../assets/script/preview.js"),
     include_str!("../assets/script/send.js"),
     include_str!("../assets/script/login.js"),
     include_str!("../assets/script/reports.js"),
@@ -110,10 +111,10 @@ static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
 });
 
 /// Converts one line of a JavaScript module for the concatenated bundle. Returns `None` for an
-/// `import` line, and strips a leading `export` keyword.
+/// `import` line and for a line with only a `//` comment, and strips a leading `export` keyword.
 fn strip_module_syntax(line: &str) -> Option<String> {
-    let is_import = line.starts_with("import ");
-    (!is_import).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
+    let is_omitted = line.starts_with("import ") || line.trim_start().starts_with("//");
+    (!is_omitted).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
 }
 
 /// Looks up an asset by its plain name or its hashed name, such as `live.0f3c9a12b4d5e6f7.js`.

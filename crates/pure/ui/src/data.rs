@@ -7,6 +7,7 @@ mod acl;
 mod call;
 mod callers;
 mod catalog;
+mod changes;
 mod config;
 mod entries;
 mod exports;
@@ -40,6 +41,8 @@ pub use acl::{AclData, LinkChoices, OidcProvider, TokenRow, UsedBy};
 pub use call::{CallChoices, LastHour};
 pub use callers::{CallerRow, Callers, Decision, PeerCallers};
 pub use catalog::NodeRow;
+pub use changes::{Revision, Revisions, Rollback, RollbackTarget};
+pub(crate) use changes::{change_id, matches_search};
 pub(crate) use config::HIDDEN_KEY;
 pub use config::{ConfigData, ConfigDocument, ConfigDraft, ConfigList, ConfigRow};
 pub use exports::{ExportChoice, Exports};
@@ -90,6 +93,9 @@ pub struct PageData {
     /// The providers for the login form that replaces a page which the caller cannot read.
     #[serde(default)]
     pub providers: Vec<OidcProvider>,
+    /// Only the Changes page has any. They are outside its body, which a 0.6.0 agent must decode.
+    #[serde(default)]
+    pub revisions: Revisions,
 }
 
 /// Page-specific data.
@@ -286,6 +292,9 @@ impl Page {
         } else if data.is_found() {
             data.traffic = PageTraffic::read(reader, leader, self);
         }
+        if let Body::Changes(record) = &data.body {
+            data.revisions = Revisions::read(reader, self, record);
+        }
         PageData { peers, tenancies, permissions, ..data }
     }
 }
@@ -324,6 +333,7 @@ impl PageData {
             permissions: PagePermissions::default(),
             traffic: None,
             providers: Vec::new(),
+            revisions: Revisions::default(),
         }
     }
 

@@ -23,6 +23,8 @@ pub struct Shell {
     pub visitor: UserIdentity,
     /// Default policy for calls that match no intention.
     pub intention_policy: IntentionPolicy,
+    /// The path prefixes of `http_config.block_endpoints`.
+    pub blocked_endpoints: Vec<String>,
 }
 
 /// The agent's default intention policy.
@@ -77,6 +79,7 @@ impl Shell {
             service_dashboard: None,
             visitor: UserIdentity::AclsDisabled,
             intention_policy: IntentionPolicy { allows_local: true, allows_peers: false },
+            blocked_endpoints: Vec::new(),
         }
     }
 

@@ -46,6 +46,10 @@ impl HttpAccess {
         !self.blocked_prefixes.is_empty()
     }
 
+    pub fn blocked_prefixes(&self) -> &[String] {
+        &self.blocked_prefixes
+    }
+
     /// Returns `true` if the decoded `path` is blocked.
     pub fn blocks(&self, path: &[u8]) -> bool {
         self.blocked_prefixes.iter().any(|prefix| path.starts_with(prefix.as_bytes()))

@@ -50,36 +50,39 @@ function parseEntry(form) {
  * @param {HTMLFormElement} form
  * @param {Host} host
  * @param {string} [opened] The text that the form started from, if the entry has changed since.
+ * @returns {Promise<void>}
  */
-export function reviewEntry(form, host, opened) {
+export async function reviewEntry(form, host, opened) {
   const entry = parseEntry(form);
   if (typeof entry === "string") return host.showError(form, entry);
   const { value, defaultValue } = entryField(form);
   const stored = form.dataset.index === "0" ? "" : defaultValue;
   if (value === stored) return host.showError(form, "There are no changes to save.");
-  openReview(form, [stored, value], opened === undefined ? null : [opened, stored], () => saveEntry(form, host, entry, value));
-}
-
-/** @param {HTMLFormElement} form @param {Host} host @param {Json} entry @param {string} text */
-async function saveEntry(form, host, entry, text) {
   // The text is sent as typed, because parsing rounds integers above 2^53.
-  let body = text;
+  const request = { method: "PUT", path: (form.dataset.send ?? "").split(" ")[1], body: value };
   const keyName = spelling(entry, "PrivateKey");
   if (form.dataset.keyPath && entry[keyName] === HIDDEN_KEY) {
     const response = await host.authFetch(form.dataset.keyPath);
     if (!response.ok) return host.showError(form, `Not saved: cannot read the stored key. ${await response.text()}`);
-    body = JSON.stringify({ ...entry, [keyName]: (await response.json()).PrivateKey });
+    request.body = JSON.stringify({ ...entry, [keyName]: (await response.json()).PrivateKey });
+    // The text may have been edited during the request.
+    if (entryField(form).value !== value) return reviewEntry(form, host, opened);
   }
+  await openReview(form, host, request, [stored, value], opened === undefined ? null : [opened, stored], () => saveEntry(form, host, entry, request));
+}
+
+/** @param {HTMLFormElement} form @param {Host} host @param {Json} entry @param {import("./host.js").Write} request */
+async function saveEntry(form, host, entry, request) {
   const Kind = entry[spelling(entry, "Kind")];
   // These kinds have one entry, whose name may be omitted.
   const impliedName = { mesh: "mesh", "proxy-defaults": "global" }[String(Kind)];
   const names = { Kind, Name: impliedName ?? entry[spelling(entry, "Name")] };
-  if (await host.write(form, (form.dataset.send ?? "").split(" ")[1], { method: "PUT", body }, names)) return;
+  if (await host.write(form, request, names)) return;
   if (form.dataset.index === "0") return host.showError(form, "Not saved: this entry already exists. Open it from the list to edit it.");
   const latest = await host.fetchLatestForm(form);
   if (!latest) return host.showError(form, "Not saved: this entry was deleted after you opened it. Your input is preserved.");
   const { defaultValue: opened, value: typed } = entryField(form);
   adoptVersion(form, latest, typed);
   host.showError(form, "Not saved: this entry was modified after you opened it. Saving now replaces that change, unless you add it to your text.");
-  reviewEntry(form, host, opened);
+  await reviewEntry(form, host, opened);
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// The review step: a diff, and a button that saves exactly what the diff shows.
+// The review step: a diff, its effect on calls, and a button that saves exactly what the diff shows.
 
 import { diffLines, hunks } from "./diff.js";
 import { part } from "./host.js";
@@ -44,11 +44,13 @@ export function showDiff(section, [before, after]) {
 /**
  * Shows the changes and waits for the user to save them.
  * @param {HTMLFormElement} form
+ * @param {import("./host.js").Host} host
+ * @param {import("./host.js").Write} request The write that `save` sends.
  * @param {[string, string]} changes The stored text and the text to save.
  * @param {[string, string] | null} concurrent The text when the form was opened and the stored text, if they differ.
  * @param {() => Promise<void>} save
  */
-export function openReview(form, changes, concurrent, save) {
+export async function openReview(form, host, request, changes, concurrent, save) {
   const review = part("[data-review]", form);
   showDiff(part("[data-changes]", review), changes);
   part("[data-concurrent]", review).hidden = !concurrent;
@@ -58,6 +60,7 @@ export function openReview(form, changes, concurrent, save) {
   review.focus({ preventScroll: true });
   // The error above the diff may explain it.
   (form.querySelector("[data-error]:not([hidden])") ?? review).scrollIntoView({ block: "start" });
+  await host.showPreview(form, request);
 }
 
 /** Withdraws the review, so that a later edit cannot be saved unseen. @param {HTMLFormElement} form */

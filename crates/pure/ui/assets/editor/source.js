@@ -47,8 +47,9 @@ export async function reviewIntention(form, host) {
   const body = indented({ ...before, Sources: Sources.map((other) => without(other, LEGACY_FIELDS)) });
   if (body === indented(before)) return host.showError(form, "There are no changes to save.");
   url.searchParams.set("cas", stored.ModifyIndex ?? 0);
-  openReview(form, [exists ? indented(before) : "", body], concurrentChange(form, [Peer, fullName, destination], old), async () => {
-    if (await host.write(form, url.pathname + url.search, { method: "PUT", body })) return;
+  const request = { method: "PUT", path: url.pathname + url.search, body };
+  await openReview(form, host, request, [exists ? indented(before) : "", body], concurrentChange(form, [Peer, fullName, destination], old), async () => {
+    if (await host.write(form, request)) return;
     host.showError(form, "Not saved: the destination's intentions were modified during the review. Review your changes again.");
     await reviewIntention(form, host);
   });

@@ -34,16 +34,17 @@ export function reviewSplit(form, host, opened) {
   const body = indented({ ...splitterOf(form), Splits });
   if (body === stored) return host.showError(form, `${conflict}There are no changes to save.`);
   if (conflict) host.showError(form, `${conflict}Saving now replaces its shares with yours.`);
-  openReview(form, [stored, body], opened === undefined ? null : [opened, stored], () => saveSplit(form, host, body));
+  const request = { method: "PUT", path: (form.dataset.send ?? "").split(" ")[1], body };
+  return openReview(form, host, request, [stored, body], opened === undefined ? null : [opened, stored], () => saveSplit(form, host, request));
 }
 
-/** @param {HTMLFormElement} form @param {import("./host.js").Host} host @param {string} body */
-async function saveSplit(form, host, body) {
-  if (await host.write(form, (form.dataset.send ?? "").split(" ")[1], { method: "PUT", body })) return;
+/** @param {HTMLFormElement} form @param {import("./host.js").Host} host @param {import("./host.js").Write} request @returns {Promise<void>} */
+async function saveSplit(form, host, request) {
+  if (await host.write(form, request)) return;
   const latest = await host.fetchLatestForm(form);
   if (!latest?.querySelector("[data-review]")) return host.showError(form, "Not saved: the split was deleted after you opened it, or can no longer be edited here.");
   const typed = new Map(weightFields(form).map((field) => [field.id, field.value]));
   for (const field of weightFields(latest)) field.value = typed.get(field.id) ?? field.value;
   form.replaceWith(latest);
-  reviewSplit(latest, host, storedSplitter(form));
+  await reviewSplit(latest, host, storedSplitter(form));
 }

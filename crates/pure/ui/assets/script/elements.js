@@ -21,3 +21,6 @@ export const fields = (root) => /** @type {Field[]} */ (all("input[name], select
 export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
+
+/** Appends an element that holds plain text. @param {HTMLElement} parent @param {string} tag @param {string} textContent */
+export const addElement = (parent, tag, textContent, className = "") => parent.appendChild(Object.assign(document.createElement(tag), { textContent, className }));

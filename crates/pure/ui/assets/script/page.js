@@ -7,6 +7,7 @@ import { events } from "./events.js";
 import { updateCommands } from "./form.js";
 import { discardDeferred, merge, replace } from "./merge.js";
 import { runDueReports } from "./reports.js";
+import { previewConfirmation } from "./send.js";
 import { authFetch, clearToken, hasToken } from "./session.js";
 import { applySettings, readSetting } from "./settings.js";
 
@@ -260,6 +261,7 @@ function show(dialog) {
   // Avoid `close()`, which would fire the event that means the user dismissed it.
   dialog.removeAttribute("open");
   dialog.showModal();
+  previewConfirmation(dialog);
   dialog.addEventListener("cancel", (event) => {
     if (!("secret" in dialog.dataset)) return;
     // Escape must not discard a token that is shown only once.

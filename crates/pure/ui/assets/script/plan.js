@@ -1,7 +1,7 @@
 // @ts-check
 // Shows the exports and intentions that the server has planned or written for a peering token.
 
-import { find } from "./elements.js";
+import { addElement, find } from "./elements.js";
 
 /**
  * Replaces the content of the `data-plan` element in `root`. Without a response, it is cleared.
@@ -13,15 +13,13 @@ export function showPlan(root, { PeeringToken, IsEstablished, Steps, Findings = 
   const plan = find("[data-plan]", root);
   if (!plan) return;
   plan.replaceChildren();
-  /** @param {HTMLElement} parent @param {string} tag @param {string} textContent */
-  const add = (parent, tag, textContent, className = "") => parent.appendChild(Object.assign(document.createElement(tag), { textContent, className }));
   if (Steps) {
-    add(plan, "h3", PeeringToken ? "Applied" : "Planned, not applied yet");
-    const list = add(plan, "ul", "", "list");
-    for (const step of Steps) add(add(list, "li", step.Summary), "span", step.IsChange ? "" : " (unchanged)", "soft");
-    if (!PeeringToken) add(list, "li", "Generate a peering token");
+    addElement(plan, "h3", PeeringToken ? "Applied" : "Planned, not applied yet");
+    const list = addElement(plan, "ul", "", "list");
+    for (const step of Steps) addElement(addElement(list, "li", step.Summary), "span", step.IsChange ? "" : " (unchanged)", "soft");
+    if (!PeeringToken) addElement(list, "li", "Generate a peering token");
   }
   const problems = Findings.filter(({ Status }) => Status !== "ok").map(({ Summary, Details }) => [`${Summary}.`, ...Details].join(" "));
-  for (const text of [...problems, warning].filter(Boolean)) add(plan, "p", `Warning: ${text}`, "notice").dataset.tone = "warn";
-  if (IsEstablished) add(plan, "p", "This peering is already established. The peer needs the new token only to establish it again.", "notice");
+  for (const text of [...problems, warning].filter(Boolean)) addElement(plan, "p", `Warning: ${text}`, "notice").dataset.tone = "warn";
+  if (IsEstablished) addElement(plan, "p", "This peering is already established. The peer needs the new token only to establish it again.", "notice");
 }

@@ -6,6 +6,7 @@ import { body, requestPath, expandPattern, updateCommands, validate, showRuleErr
 import { confirmReplace } from "./intention.js";
 import { loadPage, navigate, restorePageUrl, refresh, showError, setStatus, toast } from "./page.js";
 import { showPlan } from "./plan.js";
+import { confirmEffects, showPreview } from "./preview.js";
 import { authFetch } from "./session.js";
 
 /** @typedef {import("./elements.js").Field} Field */
@@ -33,26 +34,45 @@ export async function send(form, submitter) {
   if (!validate(form)) return;
   for (const field of fields(form)) submittedStates.set(field, currentState(field));
   if (form.matches("[data-reviewed], :has([data-reviewed]:checked)")) {
-    const host = { authFetch, showError, write, fetchLatestForm };
+    const host = { authFetch, showError, showPreview, write: writeIfConfirmed, fetchLatestForm };
     return withButtonsDisabled(form, async () => (await importEditors(form)).submitReviewed(form, submitter, host));
   }
-  const [method] = (form.dataset.send ?? "").split(" ");
-  const path = requestPath(form);
+  const request = formRequest(form);
+  const { method, path } = request;
   // Browsers normalize `a/../b`, so the request would address another object.
   if (new URL(path, location.origin).pathname !== path.split("?")[0]) {
     return showError(form, "Browsers cannot send this name. Use the command line instead.");
   }
-  const raw = fields(form).find((field) => field.name === form.dataset.raw);
-  const lines = raw?.dataset.lines === "crlf" ? raw.value.replaceAll("\n", "\r\n") : raw?.value;
-  const data = method === "DELETE" ? undefined : raw ? lines : JSON.stringify(body(form));
+  const mayReplace = async () => !("intention" in form.dataset) || confirmReplace(form, submitter?.hasAttribute("data-confirms") ?? false);
   await withButtonsDisabled(form, async () => {
-    if ("intention" in form.dataset && !(await confirmReplace(form, submitter?.hasAttribute("data-confirms") ?? false))) return;
+    // The stored intention is checked again, because it may change while the user reads the preview.
+    if (!(await mayReplace()) || !(await confirmEffects(form, request)) || !(await mayReplace())) return;
     if (!(await hasExpectedCount(form))) return;
-    if ((await isLatestVersion(form)) && (await write(form, path, { method, body: data }))) return;
+    if ((await isLatestVersion(form)) && (await write(form, path, { method, body: request.body }))) return;
     if (form.dataset.conflict) showError(form, form.dataset.conflict);
     else if (method === "DELETE") showError(form, "Not deleted: this was modified after you opened the dialog. Close it, review the change, then try again.");
     else await resolveConflict(form);
   });
+}
+
+/** @param {HTMLFormElement} form @returns {import("./preview.js").Write} */
+function formRequest(form) {
+  const [method] = (form.dataset.send ?? "").split(" ");
+  const raw = fields(form).find((field) => field.name === form.dataset.raw);
+  const lines = raw?.dataset.lines === "crlf" ? raw.value.replaceAll("\n", "\r\n") : raw?.value;
+  return { method, path: requestPath(form), body: method === "DELETE" ? undefined : raw ? lines : JSON.stringify(body(form)) };
+}
+
+/** Shows the preview of a confirmation that has just opened. @param {ParentNode} root */
+export function previewConfirmation(root) {
+  const form = /** @type {HTMLFormElement | null} */ (find("form[data-confirmation-only]", root));
+  // The button is disabled without the permission, and while a preview or a write is in progress.
+  if (form && find("button:not([type]):enabled", form)) showPreview(form, formRequest(form));
+}
+
+/** Sends an editor's write unless the user declines its effects. @type {import("../editor/host.js").Host["write"]} */
+async function writeIfConfirmed(form, request, names) {
+  return !(await confirmEffects(form, request)) || write(form, request.path, { method: request.method, body: request.body }, names);
 }
 
 /** Shows what submitting the form would change. @param {HTMLFormElement} form */

@@ -150,7 +150,7 @@ impl ConfigRow {
 }
 
 impl ConfigDocument {
-    fn new(reader: &Reader<'_>, tenancy: Tenancy, entry: &ConfigEntry) -> Self {
+    pub(super) fn new(reader: &Reader<'_>, tenancy: Tenancy, entry: &ConfigEntry) -> Self {
         let mut fields = match serde_json::to_value(entry) {
             Ok(Value::Object(fields)) => fields,
             _ => serde_json::Map::new(),

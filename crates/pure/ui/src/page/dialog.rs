@@ -24,6 +24,8 @@ pub enum Dialog {
     Clone(Str),
     /// `?end-session=ID`: confirms the destruction of a session.
     EndSession(Str),
+    /// `?rollback=ID`: confirms the rollback of a row of the Changes page.
+    Rollback(Str),
 }
 
 impl Dialog {
@@ -37,7 +39,8 @@ impl Dialog {
             None => non_empty_value("delete")
                 .map(Self::Delete)
                 .or_else(|| non_empty_value("clone").map(Self::Clone))
-                .or_else(|| non_empty_value("end-session").map(Self::EndSession)),
+                .or_else(|| non_empty_value("end-session").map(Self::EndSession))
+                .or_else(|| non_empty_value("rollback").map(Self::Rollback)),
         }
     }
 
@@ -52,6 +55,7 @@ impl Dialog {
             Self::Establish { name } => add_query("establish", name),
             Self::Delete(name) => format!("?delete={}", url::encode_segment(name)),
             Self::EndSession(id) => format!("?end-session={}", url::encode_segment(id)),
+            Self::Rollback(id) => format!("?rollback={}", url::encode_segment(id)),
             Self::Clone(name) => format!("?clone={}", url::encode_segment(name)),
         }
     }

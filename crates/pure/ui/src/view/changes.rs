@@ -4,14 +4,19 @@ use askama::Template;
 use model::{
     Timestamp,
     change::{Change, NOT_RECORDING, ObjectKind, RecentChanges},
+    config_entry::difference::{Difference, Sign},
 };
 
-use super::{ICONS, bar::FilterBar, footer::ListFooter};
+use super::{ICONS, bar::FilterBar, footer::ListFooter, rollback::RollbackDialog};
 use crate::{
     command::Commands,
     context::{Age, RenderContext, Tone},
-    url,
+    data::{change_id, matches_search},
+    page::Dialog,
 };
+
+/// Maximum number of lines of a difference that is not collapsed.
+const MAX_OPEN_LINES: usize = 6;
 
 #[derive(Template)]
 #[template(path = "changes.html")]
@@ -27,6 +32,7 @@ pub(super) struct View<'a> {
     evicted: String,
     footer: ListFooter,
     commands: Commands,
+    dialog: Option<RollbackDialog<'a>>,
 }
 
 struct Row<'a> {
@@ -34,13 +40,15 @@ struct Row<'a> {
     change: &'a Change,
     age: Age,
     time: String,
+    differences: &'a [Difference],
+    rollback_url: Option<String>,
 }
 
 impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, record: &'a RecentChanges) -> Self {
         let list = &context.data.page.list;
         let mut found: Vec<&Change> = record.changes.iter().collect();
-        found.retain(|change| list.text.is_empty() || list.matches_text(&change.to_string()));
+        found.retain(|change| matches_search(list, change));
         let kinds = found.iter().filter_map(|it| Some((known_kind(it.kind.as_str())?, Tone::None)));
         let kinds: Vec<_> = kinds.collect();
         found.retain(|change| list.matches_status(change.kind.as_str()));
@@ -52,8 +60,11 @@ impl<'a> View<'a> {
             .map(|kind| (format!(" -kind {kind}"), format!("?kind={kind}")))
             .unwrap_or_default();
         let command = format!("consul troubleshoot changes{}{flag}", context.flags());
+        let rollback = context.data.revisions.rollback.as_ref();
+        let rollback = rollback.filter(|it| !is_blocked(context, &it.change));
         Self {
             context,
+            dialog: rollback.map(|rollback| RollbackDialog::new(context, rollback)),
             icons: ICONS,
             not_recording: (!record.recording).then_some(NOT_RECORDING),
             bar: FilterBar::new(context, "changes", "Search object, action or token", &kinds)
@@ -69,12 +80,34 @@ impl<'a> View<'a> {
 }
 
 impl<'a> Row<'a> {
-    fn new(context: &RenderContext<'_>, change: &'a Change) -> Self {
-        // One command can change several objects.
-        let (index, object) = (change.index.to_string(), change.object());
-        let id = url::element_id("c", &[index.as_str(), object.as_str(), change.action.as_str()]);
-        Self { id, change, age: context.ago(&change.time), time: format_time(change.time) }
+    fn new(context: &RenderContext<'a>, change: &'a Change) -> Self {
+        let id = change_id(change);
+        let revision = context.data.revisions.rows.get(&id);
+        let revision = revision.filter(|_| !is_blocked(context, change));
+        let rollback_url = revision
+            .filter(|it| it.can_roll_back)
+            .map(|_| context.href("changes") + &Dialog::Rollback(id.as_str().into()).query());
+        Self {
+            id,
+            change,
+            age: context.ago(&change.time),
+            time: format_time(change.time),
+            differences: revision.map(|it| it.differences.as_slice()).unwrap_or_default(),
+            rollback_url,
+        }
     }
+
+    const fn is_collapsed(&self) -> bool {
+        self.differences.len() > MAX_OPEN_LINES
+    }
+}
+
+/// Returns `true` if the agent blocks an endpoint that serves the content of the changed entry.
+fn is_blocked(context: &RenderContext<'_>, change: &Change) -> bool {
+    ["config", "config-history"].iter().any(|route| {
+        let path = format!("/v1/{route}/{}/{}", change.subkind, change.name);
+        context.shell.blocked_endpoints.iter().any(|prefix| path.starts_with(prefix))
+    })
 }
 
 /// Formats a time as `2027-01-07 00:00:00 UTC`.

@@ -26,3 +26,11 @@ pub(super) struct DeleteDialog {
 }
 
 impl HtmlSafe for DeleteDialog {}
+
+impl DeleteDialog {
+    /// Returns `true` for the objects that decide whether a call succeeds.
+    fn can_end_calls(&self) -> bool {
+        let routes = ["/v1/config/", "/v1/connect/intentions/", "/v1/peering/"];
+        routes.iter().any(|route| self.api_path.starts_with(route))
+    }
+}

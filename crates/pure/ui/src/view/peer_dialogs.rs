@@ -4,14 +4,8 @@ use askama::{Template, filters::HtmlSafe};
 use model::{PeeringState, tenancy::DEFAULT};
 use syntax::shell::quoted;
 
-use super::{delete::DeleteDialog, form_error::FormError, traffic::pair_figures};
-use crate::{
-    command::Commands,
-    context::RenderContext,
-    data::{PairRow, PeerRow},
-    page::Dialog,
-    url,
-};
+use super::{delete::DeleteDialog, form_error::FormError, preview::PreviewPanel};
+use crate::{command::Commands, context::RenderContext, data::PeerRow, page::Dialog, url};
 
 /// The HTML `pattern` equivalent of [`model::peering::validate_name`].
 pub(super) const NAME_PATTERN: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
@@ -44,7 +38,9 @@ impl<'a> AddPeerDialog<'a> {
         let (name, is_establish) = match context.dialog()? {
             Dialog::Generate { name } => (name, false),
             Dialog::Establish { name } => (name, true),
-            Dialog::Delete(_) | Dialog::Clone(_) | Dialog::EndSession(_) => return None,
+            Dialog::Delete(_) | Dialog::Clone(_) | Dialog::EndSession(_) | Dialog::Rollback(_) => {
+                return None;
+            }
         };
         let href = |dialog: Dialog| context.href("peers") + &dialog.query();
         let example_name = if name.is_empty() { "cluster-02" } else { name };
@@ -111,7 +107,7 @@ pub(super) fn delete_dialog(
             PeeringState::Terminated => "The peer has already deleted this peering.",
             _ => "This cannot be undone. Peering again requires a new token.",
         },
-        consequences: live_calls(context).into_iter().chain(imported).chain(exported).collect(),
+        consequences: imported.into_iter().chain(exported).collect(),
         back_url,
         then: context.href("peers"),
         message: format!("{name} is being deleted"),
@@ -123,23 +119,4 @@ pub(super) fn delete_dialog(
         .add_curl_delete(context, &context.partition_api_path(&api_path)),
         api_path: context.partition_api_path(&api_path),
     }
-}
-
-/// Describes the recent calls that cross the peering, and those that may be missing among them.
-fn live_calls(context: &RenderContext<'_>) -> Vec<String> {
-    let Some(traffic) = &context.data.traffic else { return Vec::new() };
-    let describe = |pair: &PairRow| {
-        let source = pair.source.as_ref()?;
-        let destination = pair.destination.as_ref()?;
-        let rate = pair_figures(pair)?.rate;
-        Some(format!("Calls from {source} to {destination} will fail: now {rate}."))
-    };
-    let mut lines: Vec<String> = traffic.pairs.iter().filter_map(describe).collect();
-    if traffic.omitted_pairs > 0 {
-        lines.push(format!("Further pairs of services with calls: {}.", traffic.omitted_pairs));
-    }
-    if traffic.proxies_not_reporting > 0 {
-        lines.push("Calls through the proxies that do not report are not listed.".to_owned());
-    }
-    lines
 }

@@ -80,7 +80,7 @@ impl TrafficSection {
 }
 
 /// Returns the figures of a pair's last minute, if it had calls.
-pub(super) fn pair_figures(pair: &PairRow) -> Option<Figures> {
+fn pair_figures(pair: &PairRow) -> Option<Figures> {
     let (_, sample) = pair.recent?;
     let calls = Calls { sample, has_requests: pair.is_http, has_connections: !pair.is_http };
     let figures = Figures::of_calls(calls);

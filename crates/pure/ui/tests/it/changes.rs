@@ -1,12 +1,15 @@
 //! The page with the record of changes.
 
-use model::{Timestamp, change::NOT_RECORDING};
+use model::{Tenancy, Timestamp, change::NOT_RECORDING};
 use serde_json::json;
 use state::Command;
-use ui::data::Body;
+use ui::{
+    Shell,
+    data::{Body, Revisions},
+};
 
 use super::{
-    escaping::{XSS_PAYLOAD, find_injections},
+    escaping::{XSS_PAYLOAD, assert_every_string_is_escaped, find_injections},
     sample::{SampleCluster, TOKEN_ACCESSOR_ID, shell},
     text::rows,
 };
@@ -65,7 +68,8 @@ fn names_the_token_and_the_discarded_changes() {
     record.changes[0].accessor = TOKEN_ACCESSOR_ID.into();
     record.evicted_until.insert("host".into(), Timestamp::from_millis(1_000));
     let html = data.html(&shell());
-    assert!(rows(&html)[0].ends_with(&format!("2026-12-18 10:41:07 UTC {TOKEN_ACCESSOR_ID}")));
+    let end = format!("2026-12-18 10:41:07 UTC + deny web Token {TOKEN_ACCESSOR_ID}");
+    assert!(rows(&html)[0].ends_with(&end), "{html}");
     assert!(html.contains("discarded: host up to 1970-01-01 00:00:01 UTC."), "{html}");
 }
 
@@ -88,4 +92,124 @@ fn every_string_of_a_change_is_escaped() {
     let html = data.html(&shell());
     assert!(rows(&html)[0].contains("evil=1 onclick=evil"), "{html}");
     assert_eq!(find_injections(&html), Vec::<String>::new());
+}
+
+/// Returns a cluster in which `web` was created, and then got each of these protocols.
+fn with_protocols(protocols: &[&str]) -> SampleCluster {
+    let mut sample = recorded();
+    for protocol in protocols {
+        sample.write_config_entry(
+            &json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol}),
+        );
+    }
+    sample
+}
+
+/// Returns the pages that the rollback buttons open, newest first.
+fn rollback_pages(html: &str) -> Vec<String> {
+    let links = html.split("changes?rollback=").skip(1);
+    links.map(|rest| format!("{PAGE}?rollback={}", rest.split_once('"').unwrap().0)).collect()
+}
+
+fn dialog(html: &str) -> &str {
+    html.split_once("<dialog").map_or("", |(_, dialog)| dialog)
+}
+
+#[test]
+fn rollback_writes_the_replaced_version_at_the_current_index() {
+    let sample = with_protocols(&["http", "grpc", "http2"]);
+    let html = sample.html(PAGE);
+    assert!(rows(&html)[0].contains("grpc") && rows(&html)[0].contains("http2"), "{html}");
+    // A creation has a difference, but nothing to go back to.
+    let pages = rollback_pages(&html);
+    assert_eq!((html.matches(r#"class="diff""#).count(), pages.len()), (6, 3));
+    let index = sample.store.index();
+    let request = format!(r#"data-send="PUT /v1/config?cas={index}&"#);
+    let latest = sample.html(&pages[0]);
+    let latest = dialog(&latest);
+    assert!(latest.contains(&request) && latest.contains(" data-preview="), "{latest}");
+    assert!(latest.contains("grpc") && !latest.contains("also undoes"), "{latest}");
+    assert!(latest.contains(&format!("-name web -version {}", index - 1)), "{latest}");
+    let first = sample.html(&pages[2]);
+    let first = dialog(&first);
+    assert!(first.contains(&request) && first.contains("undoes 2 later changes"), "{first}");
+    assert!(!first.contains("grpc"), "{first}");
+}
+
+#[test]
+fn deleted_entry_is_restored_only_if_it_is_still_absent() {
+    let mut sample = recorded();
+    sample.apply(Command::ConfigDelete {
+        tenancy: Tenancy::default(),
+        kind: "service-intentions".into(),
+        name: "db".into(),
+        cas: None,
+    });
+    let html = sample.html(PAGE);
+    assert!(rows(&html)[0].contains("- deny web"), "{html}");
+    assert!(dialog(&sample.html(&rollback_pages(&html)[0])).contains("PUT /v1/config?cas=0&"));
+}
+
+#[test]
+fn change_that_is_already_undone_has_no_rollback() {
+    let page = rollback_pages(&with_protocols(&["http", "grpc"]).html(PAGE)).remove(0);
+    let sample = with_protocols(&["http", "grpc", "http"]);
+    assert!(!rollback_pages(&sample.html(PAGE)).contains(&page));
+    let html = sample.html(&page);
+    assert!(dialog(&html).contains("already equals") && !html.contains("data-send"), "{html}");
+}
+
+#[test]
+fn difference_and_rollback_need_the_permission_to_write() {
+    let sample = with_protocols(&["grpc"]);
+    let page = rollback_pages(&sample.html(PAGE)).remove(0);
+    let data = |policy: &str| {
+        sample.data_with_rules(&page, &format!(r#"service "web" {{ policy = "{policy}" }}"#))
+    };
+    let writer = data("write").html(&shell());
+    assert!(writer.contains("grpc") && !dialog(&writer).is_empty(), "{writer}");
+    let viewer = data("read");
+    assert_eq!(viewer.revisions, Revisions::default());
+    let html = viewer.html(&shell());
+    assert!(rows(&html).len() == 2 && !html.contains("Roll back"), "{html}");
+}
+
+#[test]
+fn blocked_endpoint_hides_the_differences_that_it_serves() {
+    let sample = with_protocols(&["grpc"]);
+    let data = sample.data(&rollback_pages(&sample.html(PAGE))[0]);
+    for prefix in ["/v1/config/service-defaults/w", "/v1/config-history/service-defaults"] {
+        let html = data.html(&Shell { blocked_endpoints: vec![prefix.to_owned()], ..shell() });
+        assert!(!html.contains("grpc") && !html.contains("Roll back"), "{prefix}: {html}");
+        assert!(html.contains("+ deny web"), "{prefix}: {html}");
+    }
+}
+
+#[test]
+fn only_the_rows_of_the_selected_page_are_compared() {
+    let mut sample = recorded();
+    for number in 0..50 {
+        let name = format!("filler-{number}");
+        sample.write_config_entry(&json!({"Kind": "service-defaults", "Name": name}));
+    }
+    for (query, count) in [("", 50), ("page=2", 3), ("filter=web", 1), ("status=intentions", 1)] {
+        let data = sample.data(&format!("{PAGE}?{query}"));
+        let shown = data.html(&shell()).matches(r#"class="diff""#).count();
+        assert_eq!((data.revisions.rows.len(), shown), (count, count), "{query}");
+    }
+}
+
+#[test]
+fn differences_and_the_rollback_dialog_are_escaped() {
+    let mut sample = recorded();
+    for owner in [XSS_PAYLOAD, "other"] {
+        sample.write_config_entry(
+            &json!({"Kind": "service-defaults", "Name": "web", "Meta": {"owner": owner}}),
+        );
+    }
+    let page = rollback_pages(&sample.html(PAGE)).remove(0);
+    let html = sample.html(&page);
+    assert!(rows(&html)[0].contains("evil=1") && dialog(&html).contains("evil=1"), "{html}");
+    assert_eq!(find_injections(&html), Vec::<String>::new());
+    assert_every_string_is_escaped(&sample, &[&page]);
 }

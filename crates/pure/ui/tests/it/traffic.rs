@@ -112,17 +112,6 @@ fn topology_lists_calls_without_a_route() {
     }
 }
 
-#[test]
-fn deleting_a_peering_lists_its_calls() {
-    let sample = busy();
-    let calls = "Calls from web to peer:ams1/stock will fail: now 10 req/s.";
-    for path in ["fra1/peers?delete=ams1", "fra1/peers/ams1?delete=ams1"] {
-        let html = sample.html(path);
-        assert!(html.contains(calls) && !html.contains("to api will fail"), "{html}");
-    }
-    assert!(!sample.html("fra1/peers?delete=billing").contains("will fail"));
-}
-
 const PAIR: &str = "fra1/call?source=web&destination=api";
 
 /// Returns a cluster with changes of several ages, on and off the path of [`PAIR`].
@@ -192,7 +181,7 @@ fn chart_marks_the_readable_changes_of_the_hour_on_the_path() {
     assert!(html.contains("Changes on the path: 1<") && html.contains(r#"<line x1="50.00%""#));
     assert!(row(&html, "29").contains("20 req/s 25% 5.0 ms service-resolver api"));
 
-    sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "web",
+    sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "api",
         "Sources": [{"Name": "admin", "Action": "deny"}]}));
     for (access, is_shown) in [("read", true), ("deny", false)] {
         let rules = format!(
@@ -201,7 +190,7 @@ fn chart_marks_the_readable_changes_of_the_hour_on_the_path() {
         );
         let html = sample.data_with_rules(PAIR, &rules).html(&shell());
         assert!(html.contains("service-resolver api"));
-        assert_eq!(html.contains("intentions web"), is_shown);
+        assert_eq!(html.contains("intentions api"), is_shown);
     }
 }
 

@@ -29,7 +29,9 @@ impl UiRequest {
         let config = self.api.agent().config();
         let has_metrics = config.ui.metrics_provider == "prometheus"
             && config.ui.metrics_proxy.base_url.is_some();
+        let access = &self.api.agent().startup_config().http_access;
         Shell {
+            blocked_endpoints: access.blocked_prefixes().to_vec(),
             metrics: if has_metrics { FeatureState::On } else { defaults.metrics.clone() },
             service_dashboard: config.ui.service_dashboard.as_deref().map(Into::into),
             intention_policy: IntentionPolicy { allows_local: policy.allows(), allows_peers },

@@ -54,6 +54,20 @@ async fn reports_and_search_honor_blocked_endpoints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn changes_page_omits_the_differences_of_blocked_entries() {
+    let config = r#"http_config { block_endpoints = ["/v1/config/service-defaults/vault"] }"#;
+    let cluster = Cluster::with_config(config).await;
+    for name in ["vault", "web"] {
+        let meta = json!({"owner": format!("team-{name}")});
+        let entry = json!({"Kind": "service-defaults", "Name": name, "Meta": meta});
+        assert_eq!(cluster.put("/v1/config", &entry.to_string()).await.status, 200);
+    }
+    let page = cluster.get("/ui/dc1/changes").await.body;
+    assert!(page.contains("team-web") && !page.contains("team-vault"), "{page}");
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn call_report_is_not_served_from_the_page_cache() {
     let acl = AclCluster::start().await;
     let page = "/ui/dc1/call?source=web&destination=api";

@@ -28,14 +28,14 @@ pub(super) fn dialog(context: &RenderContext<'_>, row: &ConfigRow) -> String {
     let dialog = DeleteDialog {
         warning: match &*row.kind {
             "exported-services" => {
-                "Peers and other partitions lose every service that this entry exports. This \
-                 cannot be undone."
+                "Peers and other partitions lose every service that this entry exports."
             }
             "service-intentions" => {
                 "This deletes every intention for the destination, including those that deny. \
                  Other intentions or the default policy will then apply."
             }
-            _ => "Proxies stop using its settings immediately. This cannot be undone.",
+            "inline-certificate" => "Gateways stop using it immediately. This cannot be undone.",
+            _ => "Proxies stop using its settings immediately.",
         },
         consequences: Vec::new(),
         back_url: format!("{}{}", context.shell.base, context.data.page.path()),
