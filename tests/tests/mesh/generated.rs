@@ -1,5 +1,5 @@
 //! Random changes to a working pair of clusters, after each of which the trace and `doctor` must
-//! agree with real calls.
+//! agree with real calls. So must the [preview](prediction) of each write that can have one.
 //!
 //! A seed decides the layout of a [pair](pair::Pair) and its [changes](change::Change). Calls run
 //! all the time, and they alone decide which verdicts are [right](agreement). `cargo xtask changes`
@@ -13,6 +13,7 @@ mod diagnosis;
 mod exception;
 mod healthy;
 mod pair;
+mod prediction;
 mod tally;
 
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use agreement::{Observation, Outcome, TRACE_INTERVAL, Timing};
 use change::{Change, Generator, Step};
 use diagnosis::Verdict;
 use pair::{Layout, Pair};
+use prediction::{Accuracy, Prediction};
 use tally::Tally;
 
 /// Other tests compete for the cores, so only the long run enforces the budget of 10 seconds.
@@ -76,19 +78,32 @@ fn run_seed(seed: u64, changes: u64, timing: Timing, log: fn(&str)) -> Tally {
     let mut history = format!("seed {seed}: {layout:?}");
     log(&history);
     wait_until_working(&pair).unwrap_or_else(|error| panic!("seed {seed} never worked: {error}"));
-    // Few random sequences would stall a response, so each begins with that and its repair.
-    let mut fixed = [Step::Apply(Change::stall()), Step::Reverse(Change::stall())].into_iter();
-    for number in 1..=changes + 2 {
-        let step = fixed.next().inspect(|step| pair.apply(step).unwrap());
-        let step = step.unwrap_or_else(|| apply_next(&mut generator, &mut pair, log));
+    // Few random sequences would stall a response, and a short one may remove no access, so each
+    // begins with these changes and their repairs.
+    let fixed = [Change::stall(), Change::cut(seed)];
+    let mut fixed = fixed.into_iter().flat_map(|it| [Step::Apply(it.clone()), Step::Reverse(it)]);
+    for number in 1..=changes + 4 {
+        let next = fixed.next().map(|step| (pair.apply(&step).unwrap(), step));
+        let is_cut = matches!(next, Some((Some(_), Step::Apply(_))));
+        let (prediction, step) = next.unwrap_or_else(|| apply_next(&mut generator, &mut pair, log));
         let result = agreement::measure(&pair, timing);
-        let line = format!("{seed}.{number} {step}: {result}");
+        let mut line = format!("{seed}.{number} {step}: {result}");
+        let mut errors = Vec::from_iter(result.delay.is_none().then(|| result.last.to_string()));
+        if let Some(prediction) = prediction {
+            let accuracy = check_preview(&pair, &prediction, result.last.outcome, timing);
+            line.push_str(&format!(", preview {accuracy:?}"));
+            if accuracy.is_wrong() || (is_cut && accuracy != Accuracy::Predicted) {
+                errors.push(prediction.to_string());
+            }
+            tally.previews.push(accuracy);
+        }
         log(&line);
         history.push_str(&format!("\n  {line}"));
-        if result.delay.is_none() {
+        if !errors.is_empty() {
             let active: Vec<_> = pair.active.iter().map(ToString::to_string).collect();
             let active = active.join("\n  ");
-            tally.failures.push(format!("{history}\nin effect:\n  {active}\n{}", result.last));
+            let errors = errors.join("\n");
+            tally.failures.push(format!("{history}\nin effect:\n  {active}\n{errors}"));
         }
         tally.results.push((line, result));
     }
@@ -104,12 +119,23 @@ fn run_seed(seed: u64, changes: u64, timing: Timing, log: fn(&str)) -> Tally {
     tally
 }
 
+fn check_preview(pair: &Pair, prediction: &Prediction, after: Outcome, timing: Timing) -> Accuracy {
+    let accuracy = prediction.check(after, &pair.caller, timing.deadline);
+    let is_masked = accuracy.is_wrong() && pair.active.iter().any(Change::is_fault_outside_preview);
+    if is_masked { Accuracy::Masked } else { accuracy }
+}
+
 /// Skips the steps that change nothing or that the servers reject, so that they are not counted.
-fn apply_next(generator: &mut Generator, pair: &mut Pair, log: fn(&str)) -> Step {
+fn apply_next(
+    generator: &mut Generator,
+    pair: &mut Pair,
+    log: fn(&str),
+) -> (Option<Prediction>, Step) {
     product_tests::mesh::wait("a change is accepted", || {
         let step = generator.next_step(&pair.active);
-        pair.apply(&step).inspect_err(|error| log(&format!("skipped {step}: {error}")))?;
-        Ok(step)
+        let result =
+            pair.apply(&step).inspect_err(|error| log(&format!("skipped {step}: {error}")));
+        Ok((result?, step))
     })
 }
 

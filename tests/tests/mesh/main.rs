@@ -34,6 +34,7 @@ mod locality;
 mod namespaces;
 mod pairwise;
 mod peer_limits;
+mod preview;
 mod proxy_status;
 mod reasons;
 mod renderings;

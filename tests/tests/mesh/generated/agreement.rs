@@ -12,7 +12,7 @@ use super::exception::{self, Allowance, Exception, Facts};
 use super::pair::Pair;
 
 /// A trace is compared with the calls that end during it, or at most this long before it.
-const LOOKBACK: Duration = Duration::from_secs(2);
+pub(super) const LOOKBACK: Duration = Duration::from_secs(2);
 /// Part of the deadline that a change may use to reach the calls. If it takes longer, as when a
 /// proxy backs off, the deadline moves by the excess.
 const PROPAGATION: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ pub(super) enum Outcome {
 
 impl Outcome {
     /// Returns the outcome of the calls from `start` on, and the time since which it has held.
-    fn of(calls: &[Call], start: Instant) -> (Self, Instant) {
+    pub(super) fn of(calls: &[Call], start: Instant) -> (Self, Instant) {
         let recent = || calls.iter().filter(|call| call.end >= start);
         let failures =
             || calls.iter().rev().filter(|call| call.error.is_some()).map(|call| call.end);

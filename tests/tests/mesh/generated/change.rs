@@ -7,6 +7,8 @@ use product_tests::random::Random;
 use product_tests::{ports, project};
 use serde_json::{Value, json};
 
+use crate::preview::KINDS;
+
 /// A patch for the JSON document that describes one part of a pair.
 #[derive(Clone, PartialEq)]
 pub(super) struct Change {
@@ -23,6 +25,24 @@ impl Change {
     pub(super) fn stall() -> Self {
         let patch = json!({"State": "stalling"});
         Self { target: "east/application/api-1".to_owned(), patch, is_harmful: true }
+    }
+
+    /// Ends every call by a write that the preview can evaluate. Eight consecutive seeds combine
+    /// each such write with both protocols.
+    pub(super) fn cut(seed: u64) -> Self {
+        let (target, field) = [
+            ("east/exported-services/default", "Deleted"),
+            ("east/service-intentions/api", "Deleted"),
+            ("east/terms/west", "Suspended"),
+            ("west/peering/east", "Deleted"),
+        ][(seed / 2 % 4) as usize];
+        Self { target: target.to_owned(), patch: json!({field: true}), is_harmful: true }
+    }
+
+    /// Returns `true` for a fault of a process, a registration or a token, which no preview covers.
+    pub(super) fn is_fault_outside_preview(&self) -> bool {
+        let kind = self.target.split('/').nth(1).unwrap();
+        self.is_harmful && !KINDS.contains(&kind) && !["peering", "terms"].contains(&kind)
     }
 
     /// Returns `true` if no other change can be written while this one is in effect.

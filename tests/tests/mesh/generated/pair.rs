@@ -19,6 +19,8 @@ use super::caller::Caller;
 use super::change::{Change, Step, merge};
 use super::diagnosis::{Diagnosis, Doctor};
 use super::exception::Facts;
+use super::prediction::Prediction;
+use crate::preview::{KINDS, Write};
 
 #[derive(Debug)]
 pub(super) struct Layout {
@@ -150,8 +152,9 @@ impl Pair {
         }
     }
 
-    /// Fails without any effect if the step changes nothing or is rejected.
-    pub(super) fn apply(&mut self, step: &Step) -> Result<(), String> {
+    /// Fails without any effect if the step changes nothing or is rejected. Returns the step's
+    /// preview, if it can have one.
+    pub(super) fn apply(&mut self, step: &Step) -> Result<Option<Prediction>, String> {
         let (Step::Apply(change) | Step::Reverse(change)) = step;
         let previous = self.document(&change.target);
         let active = self.active.clone();
@@ -161,14 +164,17 @@ impl Pair {
         }
         let result = if self.document(&change.target) == previous {
             Err("it changes nothing".to_owned())
+        } else if let Some(write) = self.previewable_write(&change.target) {
+            let [side, ..] = split(&change.target);
+            Prediction::write(&self.clusters[side], &write, &self.caller).map(Some)
         } else {
-            self.write(&change.target, &previous)
+            self.write(&change.target, &previous).map(|()| None)
         };
-        result.inspect_err(|_| self.active = active)?;
+        let prediction = result.inspect_err(|_| self.active = active)?;
         if matches!(step, Step::Reverse(_)) {
             self.restart_exited_proxies();
         }
-        Ok(())
+        Ok(prediction)
     }
 
     pub(super) fn reverse_all(&mut self) {
@@ -210,13 +216,38 @@ impl Pair {
         if document["Deleted"] == true { Value::Null } else { document }
     }
 
-    /// Makes the target match its document.
-    fn write(&mut self, target: &str, previous: &Value) -> Result<(), String> {
-        let [side, kind, name]: [&str; 3] =
-            target.split('/').collect::<Vec<_>>().try_into().unwrap();
+    /// Returns the request that makes the target match its document, if the preview accepts it.
+    fn previewable_write(&self, target: &str) -> Option<Write> {
+        let [_, kind, name] = split(target);
         let mut document = self.document(target);
         let exists = !document.is_null();
+        let terms = format!("/v1/operator/peering-terms/{name}");
+        match kind {
+            "peering" if !exists => Some(Write::delete(&format!("/v1/peering/{name}"))),
+            "terms" if exists => Some(Write::new("PUT", &terms, document)),
+            "terms" => Some(Write::delete(&terms)),
+            _ if !KINDS.contains(&kind) => None,
+            _ if exists => {
+                document["Kind"] = json!(kind);
+                if kind != "mesh" {
+                    document["Name"] = json!(name);
+                }
+                Some(Write::config(document))
+            }
+            _ => Some(Write::delete(&format!("/v1/config/{kind}/{name}"))),
+        }
+    }
+
+    /// Makes the target match its document.
+    fn write(&mut self, target: &str, previous: &Value) -> Result<(), String> {
+        let [side, kind, name] = split(target);
+        let document = self.document(target);
+        let exists = !document.is_null();
         let cluster = &self.clusters[side];
+        if let Some(write) = self.previewable_write(target) {
+            let reply = write.send(cluster, MANAGEMENT_TOKEN)?;
+            return if reply.status == 200 { Ok(()) } else { Err(reply.body) };
+        }
         let send = |method: &str, path: &str, body: &Value| {
             let body = if body.is_null() { String::new() } else { body.to_string() };
             cluster.agent().request_json(method, &format!("/v1/{path}"), &body).map(drop)
@@ -261,16 +292,8 @@ impl Pair {
                     &json!({"Provider": name, "Config": config}),
                 )?;
             }
-            "peering" if exists => mesh::peer(&self.clusters[name], cluster),
-            "peering" => send("DELETE", &format!("peering/{name}"), &document)?,
-            _ if exists => {
-                document["Kind"] = json!(kind);
-                if kind != "mesh" {
-                    document["Name"] = json!(name);
-                }
-                send("PUT", "config", &document)?;
-            }
-            _ => send("DELETE", &format!("config/{kind}/{name}"), &document)?,
+            "peering" => mesh::peer(&self.clusters[name], cluster),
+            _ => panic!("{target} has an unknown kind; add a config entry's to preview::KINDS"),
         }
         Ok(())
     }
@@ -317,6 +340,11 @@ impl Pair {
             cluster.wait_for("/v1/catalog/nodes?consistent", Value::is_array);
         }
     }
+}
+
+/// Returns the cluster, the kind and the name of a target.
+fn split(target: &str) -> [&str; 3] {
+    target.split('/').collect::<Vec<_>>().try_into().unwrap()
 }
 
 /// Returns the signal that stops or continues a process. Any other change restarts or kills it.

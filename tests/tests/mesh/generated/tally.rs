@@ -5,17 +5,21 @@ use std::fmt;
 
 use super::agreement::{Agreement, Observation, Outcome};
 use super::diagnosis::Verdict;
+use super::prediction::Accuracy;
 
 #[derive(Default)]
 pub(super) struct Tally {
     /// The description and the result of each change.
     pub(super) results: Vec<(String, Agreement)>,
+    /// The result of each change that had a preview.
+    pub(super) previews: Vec<Accuracy>,
     pub(super) failures: Vec<String>,
 }
 
 impl Tally {
     pub(super) fn merge(&mut self, other: Self) {
         self.results.extend(other.results);
+        self.previews.extend(other.previews);
         self.failures.extend(other.failures);
     }
 
@@ -25,6 +29,9 @@ impl Tally {
 
     /// Fails if the calls hardly ever failed or succeeded, or if a command avoided a verdict.
     pub(super) fn check_significance(&self) -> Result<(), String> {
+        if !self.previews.contains(&Accuracy::Predicted) {
+            return Err("no preview predicted the end of the calls".to_owned());
+        }
         for (outcome, verdicts) in [
             (Outcome::AllSucceed, &[Verdict::Ok, Verdict::Warning][..]),
             (Outcome::AllFail, &[Verdict::Broken]),
@@ -62,6 +69,11 @@ impl fmt::Display for Tally {
         for (outcome, verdicts) in table {
             writeln!(f, "  {outcome:?}, by (trace, doctor): {verdicts:?}")?;
         }
+        let mut previews = BTreeMap::<Accuracy, usize>::new();
+        for accuracy in &self.previews {
+            *previews.entry(*accuracy).or_default() += 1;
+        }
+        writeln!(f, "{} previews: {previews:?}", self.previews.len())?;
         let (late, timely): (Vec<_>, Vec<_>) =
             self.results.iter().partition(|(_, it)| it.is_extended);
         if let Some((line, _)) = timely.iter().max_by_key(|(_, it)| it.delay) {
