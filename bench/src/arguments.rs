@@ -116,6 +116,7 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
                     Case::SlowSync,
                     Case::Group,
                     Case::DoctorPeers,
+                    Case::Preview,
                     Case::SmallWrites,
                     Case::Reports,
                     Case::Churn,

@@ -94,6 +94,8 @@ pub enum Case {
     Doctor,
     /// Cost of `consul doctor` and `consul peering doctor` with many peers.
     DoctorPeers,
+    /// Duration of previews with many peers, and the latency of config writes beside them.
+    Preview,
     /// Duration of the quick start on six hosts.
     Setup,
     /// Cost of many idle client agents to a server.
@@ -105,7 +107,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 50] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -151,6 +153,7 @@ impl Case {
         Self::ConsulChurn,
         Self::Doctor,
         Self::DoctorPeers,
+        Self::Preview,
         Self::Setup,
         Self::Connections,
         Self::ConsulClients,
@@ -190,6 +193,7 @@ impl Case {
                 | Self::Peers
                 | Self::Group
                 | Self::DoctorPeers
+                | Self::Preview
         )
     }
 
@@ -241,6 +245,7 @@ impl Case {
             Self::ConsulChurn => "consul-churn",
             Self::Doctor => "doctor",
             Self::DoctorPeers => "doctor-peers",
+            Self::Preview => "preview",
             Self::Setup => "setup",
             Self::Connections => "connections",
             Self::ConsulClients => "consul-clients",

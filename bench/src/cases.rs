@@ -33,6 +33,7 @@ mod lock;
 mod pair;
 mod peering;
 mod peers;
+mod preview;
 mod readers;
 mod register;
 mod removals;
@@ -119,6 +120,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Doctor => Box::pin(doctor::run(harness, target)).await,
             Case::DoctorPeers => Box::pin(doctor_peers::run(harness, target)).await,
+            Case::Preview => Box::pin(preview::run(harness, target)).await,
             Case::Setup => setup::run(harness, target),
             Case::Connections => connections::run(harness, target).await,
         }
@@ -127,7 +129,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     // hangs for another reason.
     let waits = match case {
         Case::Churn => 10,
-        Case::SmallWrites | Case::SlowSync | Case::Group | Case::DoctorPeers => 4,
+        Case::SmallWrites | Case::SlowSync | Case::Group | Case::DoctorPeers | Case::Preview => 4,
         _ => 2,
     };
     let timeout = waits * WAIT_TIMEOUT + 12 * harness.window;

@@ -553,6 +553,11 @@ pub const METRICS: &[Metric] = &[
     informational(Case::DoctorPeers, "peering", "peering doctor, all peers, s"),
     informational(Case::DoctorPeers, "peering_cpu", "peering doctor, all peers, CPU, s"),
     bounded(Case::DoctorPeers, "peering_growth", "peering doctor, CPU relative to a tenth", 15.0),
+    bounded(Case::Preview, "suspension", "preview, suspending all peers, s", 2.0),
+    bounded(Case::Preview, "exports", "preview, deleting the exports, s", 2.0),
+    bounded(Case::Preview, "deletions", "preview, deleting each peering, s", 2.0),
+    bounded(Case::Preview, "longest", "previews, longest config write, ms", 50.0),
+    informational(Case::Preview, "undisturbed", "without previews, longest config write, ms"),
     metric(Case::Setup, "total", "quick start on six hosts, s", Goal::AtMostAbsolute(30.0)),
     metric(Case::Connections, "rss", "1,000 client connections, server memory, MB", Goal::None),
     metric(

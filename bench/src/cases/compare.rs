@@ -43,10 +43,12 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         is_done.set(true);
         outcome
     };
-    let (elapsed, longest) = join(comparisons, longest_write(leader, || is_done.get())).await;
+    let write = |number: u64| encode_request("PUT", "/v1/kv/bench/compare", &number.to_string());
+    let (elapsed, longest) =
+        join(comparisons, longest_write(leader, write, || is_done.get())).await;
     let elapsed = elapsed?;
     let end = Instant::now() + elapsed;
-    let undisturbed = longest_write(leader, || Instant::now() >= end).await?;
+    let undisturbed = longest_write(leader, write, || Instant::now() >= end).await?;
     Ok(vec![
         ("longest", to_millis(longest?)),
         ("undisturbed", to_millis(undisturbed)),
@@ -67,12 +69,16 @@ async fn time_comparisons(leader: &Server) -> Result<Duration, String> {
     Ok(start.elapsed())
 }
 
-/// Writes one key at a time, at least once, until `is_done`. Returns the maximum latency.
-async fn longest_write(server: &Server, is_done: impl Fn() -> bool) -> Result<Duration, String> {
+/// Sends one write at a time, at least once, until `is_done`. Returns the maximum latency.
+pub(super) async fn longest_write(
+    server: &Server,
+    write: impl Fn(u64) -> Vec<u8>,
+    is_done: impl Fn() -> bool,
+) -> Result<Duration, String> {
     let mut connection = server.connect().await?;
     let mut longest = Duration::ZERO;
     for number in 0_u64.. {
-        let request = encode_request("PUT", "/v1/kv/bench/compare", &number.to_string());
+        let request = write(number);
         let start = Instant::now();
         connection.exchange_with_timeout(&request).await?.ensure_success()?;
         longest = longest.max(start.elapsed());

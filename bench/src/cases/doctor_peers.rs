@@ -14,7 +14,7 @@ use crate::harness::{Harness, Target};
 use crate::server::Server;
 use crate::usage::CpuTimer;
 
-const UPSTREAMS: usize = 5;
+pub(super) const UPSTREAMS: usize = 5;
 const DOCTOR: &str = "/v1/operator/doctor";
 const PEERING_DOCTOR: &str = "/v1/peering/doctor/";
 
@@ -47,7 +47,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 
 /// Adds the peers with their pairs. The last service of each has no instance, so that a report
 /// proves that it has covered the peer.
-async fn add(hub: &Hub, peers: &[String]) -> Result<(), String> {
+pub(super) async fn add(hub: &Hub, peers: &[String]) -> Result<(), String> {
     const REGISTER: &str = "/v1/catalog/register";
     hub.add_all(peers).await?;
     for offset in 0..UPSTREAMS - 1 {

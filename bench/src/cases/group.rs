@@ -19,7 +19,7 @@ use crate::tcp_relay::TcpRelay;
 use crate::usage::{CpuTimer, anonymous_bytes};
 
 pub(super) const PEERS: usize = 1_000;
-const GROUP: &str = "customers";
+pub(super) const GROUP: &str = "customers";
 /// Number of consecutive additions whose median is reported.
 const SAMPLES: usize = 5;
 /// The additions around the tenth, counted from 0.
