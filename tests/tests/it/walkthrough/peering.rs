@@ -39,6 +39,12 @@ fn page_on_peer_groups_runs_as_written() {
 }
 
 #[test]
+fn page_on_previews_and_rollbacks_runs_as_written() {
+    let sidecars = "tests/data/pages/sidecars.md";
+    assert_runs(&[CLUSTERS, PEERING, sidecars], "docs/operations/changes.md");
+}
+
+#[test]
 fn page_on_shared_data_runs_as_written() {
     assert_runs(&[CLUSTERS, PEERING], "docs/peering/data.md");
 }
