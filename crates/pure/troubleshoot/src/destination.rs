@@ -37,7 +37,7 @@ pub use gather::DestinationQuery;
 pub use no_reply::{NoReply, Unchecked};
 pub use reachability::{DialResult, GatewayDials, Reachability};
 pub use wording::Subject;
-pub(crate) use wording::{service_in, service_name};
+pub(crate) use wording::{caller_of, service_in, service_name};
 
 #[cfg(test)]
 mod tests;

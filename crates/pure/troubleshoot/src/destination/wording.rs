@@ -294,3 +294,12 @@ pub(crate) fn service_in(partition: &Str, name: &QualifiedName) -> Service {
     let tenancy = Tenancy { partition: partition.clone(), namespace: name.namespace.clone() };
     Service { name: name.name.clone(), tenancy }
 }
+
+/// Returns the source as intentions name it, which for a peer is without a partition.
+pub(crate) fn caller_of(source: &FlowEnd) -> Caller {
+    let mut service = service_in(&source.partition, &source.service);
+    if !source.peer.is_local() {
+        service.tenancy.partition = Tenancy::default().partition;
+    }
+    Caller { peer: source.peer.clone(), service }
+}

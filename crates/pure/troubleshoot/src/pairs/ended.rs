@@ -31,7 +31,7 @@ use crate::{
     authorization,
     call::{PathFacts, StoredPaths},
     changes::undo_advice,
-    destination::{Subject, service_in},
+    destination::{Subject, caller_of, service_in},
     health::mesh_endpoints_query,
     observed::{may_read, may_read_history},
     report::{Code, Finding, Group, Status},
@@ -191,7 +191,7 @@ impl<'a, 's> Barriers<'a, 's> {
             (peer.is_local() && is_mesh_service(self.store, partition, service))
                 .then(|| rules_for(self.store, &service_in(partition, service)))
         });
-        let caller = Subject::between(source, target).source;
+        let caller = caller_of(source);
         let rule = rules.as_ref()?.iter().find(|rule| rule.matches_caller(&caller));
         let allows_by_default = !(was_denied || self.leader.denies_calls_by_default());
         let is_admitted = authorization::Verdict::of(rule).admits(allows_by_default);

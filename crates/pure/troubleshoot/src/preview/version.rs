@@ -29,7 +29,7 @@ use state::{
 use crate::{
     authorization::{self, Effect, Verdict},
     call::{self, PathFacts, StoredPaths, root_cause},
-    destination::{delivery_findings, service_in},
+    destination::{caller_of, delivery_findings, service_in},
     groups,
     links::{Link, Links, Origin, ServiceRef, compile},
     observed::folded,
@@ -311,7 +311,7 @@ impl<'a> Version<'a> {
                 facts.destination.extend(self.delivery(source, exported(upstream, link)));
             }
             let call = link.subject();
-            let decision = self.decide(&caller(&link.source.flow_end()), &call.destination);
+            let decision = self.decide(&caller_of(&link.source.flow_end()), &call.destination);
             let needs_jwt = decision.rule.as_ref().is_some_and(authorization::needs_jwt);
             let hop = call.intention_hop(decision.verdict(), decision.allows_by_default, needs_jwt);
             facts.destination.push(hop);
@@ -427,13 +427,4 @@ fn exported(upstream: &FlowEnd, link: &Link) -> FlowEnd {
 
 fn reference(end: &FlowEnd) -> ServiceRef {
     ServiceRef::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
-}
-
-/// Returns the source as intentions name it, which for a peer is without a partition.
-fn caller(source: &FlowEnd) -> Caller {
-    let mut service = service_in(&source.partition, &source.service);
-    if !source.peer.is_local() {
-        service.tenancy.partition = Tenancy::default().partition;
-    }
-    Caller { peer: source.peer.clone(), service }
 }

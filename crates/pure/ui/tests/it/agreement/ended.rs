@@ -226,3 +226,47 @@ fn acls_hide_the_pair_or_its_cause() {
         }
     }
 }
+
+#[test]
+fn intention_of_another_partition_matches_the_peers_caller() {
+    let has_ended = |action: &str| {
+        let tenancy = json!({"partition": "team", "namespace": "default"});
+        let sources = json!([
+            {"Name": "app", "Peer": PEER, "Action": action},
+            {"Name": "*", "Peer": PEER, "Action": "deny"},
+        ]);
+        let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
+        let services = json!([{"Name": "db", "Consumers": [{"Peer": PEER}]}]);
+        let exports = json!({"Kind": "exported-services", "Name": "team", "Services": services});
+        let row = json!({"ID": "p", "Name": PEER, "Partition": "team", "State": "PENDING"});
+        let sidecar = json!({
+            "Kind": "connect-proxy", "ID": "p", "Service": "p", "Port": 1, "Partition": "team",
+            "Proxy": {"DestinationServiceName": "db"},
+        });
+        let mut sample = SampleCluster::empty();
+        for command in [
+            json!({"PartitionPut": {"partition": {"Name": "team"}, "create": true}}),
+            json!({"PeeringGenerate": {"peering": {"peering": row}, "establishment": "t"}}),
+            json!({"Register": {
+                "scope": {"partition": "team", "peer": ""}, "service": sidecar, "checks": [],
+                "node": {"Node": "vm", "Address": "10.9.0.1", "Partition": "team"},
+            }}),
+            json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}),
+            json!({"ConfigPut": {"tenancy": tenancy, "entry": exports}}),
+        ] {
+            let mut command: Command = serde_json::from_value(command).unwrap();
+            if matches!(command, Command::ConfigPut { .. }) {
+                command.validate(None).unwrap();
+            }
+            sample.apply(command);
+        }
+        let mut pair = known(["ams1/app", "db"]);
+        pair.source.partition = "team".into();
+        pair.destination.partition = "team".into();
+        sample.known_pairs.push(pair);
+        let query = TrafficQuery { partition: "team".into(), ..TrafficQuery::default() };
+        query.run(&Reader::new(&sample.store), &sample).pairs.iter().any(PairTraffic::has_ended)
+    };
+    assert!(!has_ended("allow"));
+    assert!(has_ended("deny"));
+}
