@@ -106,7 +106,7 @@ pub(super) struct Route {
 #[derive(Debug)]
 struct Targets {
     /// For each resolver that gets calls, its target and then its failover targets. The links'
-    /// source is a placeholder.
+    /// source is the upstream itself, which `Version::link_from` replaces with each caller.
     resolvers: Vec<Vec<Link>>,
     has_router: bool,
 }
