@@ -188,12 +188,16 @@ fn metric_names(dashboard: &str) -> BTreeSet<String> {
     tokens.filter(|token| token.starts_with("consul_")).map(str::to_owned).collect()
 }
 
+const USAGE_PREFIX: &str = "consul_peering_usage_";
+
 #[test]
 fn dashboard_uses_only_exported_metrics() {
     let dashboard =
         std::fs::read_to_string(project::path("packaging/grafana/peering.json")).unwrap();
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
-    let metrics = metric_names(&dashboard);
+    let mut metrics = metric_names(&dashboard);
+    // These need calls through a proxy, so the next test checks their definitions.
+    metrics.retain(|name| !name.starts_with(USAGE_PREFIX));
     assert!(metrics.len() > 3, "{metrics:?}");
 
     let scratch = Scratch::new("dashboard").unwrap();
@@ -216,6 +220,39 @@ fn dashboard_uses_only_exported_metrics() {
         }
     });
     result.unwrap_or_else(|error| panic!("{error}"));
+}
+
+#[test]
+fn usage_panels_sum_increases_by_labels_that_the_metrics_have() {
+    let read = |name: &str| std::fs::read_to_string(project::path(name)).unwrap();
+    let reference = read("docs/reference/metrics.md");
+    let dashboard: serde_json::Value =
+        serde_json::from_str(&read("packaging/grafana/peering.json")).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+    let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap());
+    // A total starts again with its agent, so a sum must be outside of `rate` or `increase`. The
+    // variable `$instance` lists only servers, but any agent may report usage.
+    let form = Regex::new(&format!(
+        r#"sum by \(([^)]+)\) \((\w+)\({USAGE_PREFIX}(\w+)\{{peer_name=~"\$peer"\}}\[\$(\w+)\]"#
+    ))
+    .unwrap();
+    let mut totals = BTreeSet::new();
+    for query in targets.filter_map(|it| it["expr"].as_str()).filter(|it| it.contains(USAGE_PREFIX))
+    {
+        let found = form.captures(query).unwrap_or_else(|| panic!("{query}"));
+        let start = format!("| `peering.usage.{}` |", &found[3]);
+        let row = reference.lines().find(|line| line.starts_with(&start));
+        let row = row.unwrap_or_else(|| panic!("no metric for {query}"));
+        for label in found[1].split(", ").filter(|label| *label != "job") {
+            assert!(row.contains(&format!("`{label}`")), "no label {label} for {query}");
+        }
+        match (&found[2], &found[4]) {
+            ("increase", "__range") => _ = totals.insert(found[3].to_owned()),
+            ("rate", "__rate_interval") => {}
+            _ => panic!("{query}"),
+        }
+    }
+    assert_eq!(Vec::from_iter(totals), ["calls", "received_bytes", "sent_bytes"]);
 }
 
 #[test]
