@@ -6,45 +6,50 @@ use serde_json::{Map, Value};
 
 /// Definition fields that must remain lists even with a single element. Names are lowercased and
 /// have no underscores.
-const LIST_FIELDS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
+const LIST_FIELDS: &[&str] =
+    &["checks", "upstreams", "paths", "envoyextensions", "localserviceports"];
 
 /// Recursively replaces each list that holds a single object with that object, except in fields
 /// that are meant to be lists.
 pub(crate) fn unwrap_blocks(definition: Map<String, Value>) -> Map<String, Value> {
-    // `ports` is a list field only at the top level. In nested objects, such as a proxy's `config`,
-    // it is a user-defined key.
-    unwrap_members(definition, |name| is_list_field(name) || name.eq_ignore_ascii_case("ports"))
+    unwrap_members(definition, true)
 }
 
-fn unwrap_members(object: Map<String, Value>, stays_list: fn(&str) -> bool) -> Map<String, Value> {
+fn unwrap_members(object: Map<String, Value>, is_definition: bool) -> Map<String, Value> {
     object
         .into_iter()
         .map(|(name, value)| {
-            let value = unwrap_field(stays_list(&name), value);
+            let field = normalized(&name);
+            // `ports` is a list field only in a definition. In other objects, such as a proxy's
+            // `config`, it is a user-defined key.
+            let stays_list =
+                LIST_FIELDS.contains(&field.as_str()) || (is_definition && field == "ports");
+            let value = unwrap_field(stays_list, field == "sidecarservice", value);
             (name, value)
         })
         .collect()
 }
 
-fn unwrap_field(stays_list: bool, value: Value) -> Value {
+fn unwrap_field(stays_list: bool, is_definition: bool, value: Value) -> Value {
     match value {
-        Value::Object(object) => Value::Object(unwrap_members(object, is_list_field)),
+        Value::Object(object) => Value::Object(unwrap_members(object, is_definition)),
         Value::Array(mut items) => {
             if !stays_list && items.len() == 1 && items.iter().all(Value::is_object) {
-                return items.pop().map_or(Value::Null, |element| unwrap_field(false, element));
+                return items
+                    .pop()
+                    .map_or(Value::Null, |element| unwrap_field(false, is_definition, element));
             }
-            Value::Array(items.into_iter().map(|item| unwrap_field(false, item)).collect())
+            Value::Array(
+                items.into_iter().map(|item| unwrap_field(false, is_definition, item)).collect(),
+            )
         }
         other => other,
     }
 }
 
-/// Returns `true` for a list field, ignoring case and underscores (`EnvoyExtensions`,
-/// `envoy_extensions`).
-fn is_list_field(name: &str) -> bool {
-    let normalized: String =
-        name.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase()).collect();
-    LIST_FIELDS.contains(&normalized.as_str())
+/// Removes case and underscores, in which spellings differ (`EnvoyExtensions`, `envoy_extensions`).
+fn normalized(name: &str) -> String {
+    name.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase()).collect()
 }
 
 #[cfg(test)]
@@ -79,6 +84,20 @@ mod tests {
             "Proxy": {"Expose": {"Paths": [{"path": "/a"}]}},
         });
         assert_eq!(Value::Object(unwrap_blocks(parsed)), expected);
+    }
+
+    #[test]
+    fn single_port_of_a_sidecar_stays_a_list() {
+        let text = r#"connect { sidecar_service {
+            ports { name = "a" }
+            proxy { local_service_ports { name = "a" } config { ports { x = 1 } } }
+        } }"#;
+        let Value::Object(parsed) = syntax::hcl::parse(text).unwrap() else {
+            panic!("expected an object")
+        };
+        let proxy = json!({"local_service_ports": [{"name": "a"}], "config": {"ports": {"x": 1}}});
+        let sidecar = json!({"ports": [{"name": "a"}], "proxy": proxy});
+        assert_eq!(unwrap_blocks(parsed)["connect"]["sidecar_service"], sidecar);
     }
 
     #[test]

@@ -34,6 +34,7 @@ pub use check_row::CheckRegistrationError;
 pub use content_hash::content_hash;
 pub use instance::PlannedCheck;
 pub use problems::MultiError;
+pub use proxy_rules::mesh_ports_problem;
 pub use row_id::ScopedId;
 pub use service_definition::{ConnectDefinition, RawWeights, ServiceDefinition};
 pub use service_health::{AgentCheck, AgentServiceHealth, aggregated_status};

@@ -10,7 +10,7 @@ mod encoding_hints;
 mod locality;
 mod meta;
 mod node;
-mod ports;
+pub(crate) mod ports;
 mod proxy;
 mod proxy_decode;
 mod proxy_settings;
@@ -32,7 +32,7 @@ pub use encoding_hints::EncodingHints;
 pub use locality::{Locality, Proximity};
 pub use meta::{MetaError, validate_meta, validate_meta_filter};
 pub use node::Node;
-pub use ports::{PortsError, ServicePort, validate_ports};
+pub use ports::{PortsError, ServicePort, validate_mesh_ports, validate_ports};
 pub use proxy::{
     Connect, ConnectProxy, Expose, ExposePath, MeshGatewayConfig, MeshGatewayMode, PeerMeta,
     ProxyMode, SIDECAR_SUFFIX, Upstream,

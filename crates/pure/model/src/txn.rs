@@ -108,6 +108,11 @@ impl TxnOperation {
             Self::DestroySession(..) => true,
         }
     }
+
+    /// Returns `true` if the operation writes an instance that offers or calls a named port.
+    pub fn uses_mesh_ports(&self) -> bool {
+        matches!(self, Self::Service(CatalogVerb::Set | CatalogVerb::Cas, _, it) if it.uses_mesh_ports())
+    }
 }
 
 /// A row returned by an operation. KV entries include their value only for reads.

@@ -2,9 +2,9 @@
 //! if it encounters an unknown command, so a command is proposed only once all servers support its
 //! version.
 
-use model::{ConfigEntry, mesh::config_graph::RouteVerdict};
+use model::{ConfigEntry, NodeService, TxnOperation, mesh::config_graph::RouteVerdict};
 
-use crate::{Command, Store};
+use crate::{Command, Store, command::CatalogWrite};
 
 /// Highest apply version that this release supports.
 pub const APPLY_VERSION: u32 = 11;
@@ -74,6 +74,9 @@ pub(crate) const FORMER_GROUPS_VERSION: u32 = 11;
 
 /// First version that saves the config entries that a command replaces.
 pub const CONFIG_HISTORY_VERSION: u32 = 11;
+
+/// First version that stores the named ports that a proxy offers or calls.
+pub const MESH_PORTS_VERSION: u32 = 11;
 
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
@@ -256,6 +259,9 @@ commands! {
 impl Command {
     /// Returns the apply version that introduced the command, or a feature that it uses.
     pub fn since(&self) -> u32 {
+        if self.uses_mesh_ports() {
+            return MESH_PORTS_VERSION;
+        }
         let has_peer_group = match self {
             Self::PeeringGenerate { group, .. } | Self::PeeringEstablish { group, .. } => {
                 group.is_some()
@@ -335,11 +341,53 @@ impl Command {
         };
         if uses_groups { SAMENESS_GROUPS_VERSION } else { self.variant_since() }
     }
+
+    /// Returns `true` if the command registers an instance that offers or calls a named port.
+    pub fn uses_mesh_ports(&self) -> bool {
+        let uses_ports =
+            |it: &Option<NodeService>| it.as_ref().is_some_and(NodeService::uses_mesh_ports);
+        match self {
+            Self::Register(rows) => uses_ports(&rows.service),
+            Self::GatewayRegister(CatalogWrite::Register(rows)) => uses_ports(&rows.service),
+            Self::Txn(operations) | Self::GatewayRegister(CatalogWrite::Txn(operations)) => {
+                operations.iter().any(TxnOperation::uses_mesh_ports)
+            }
+            _ => false,
+        }
+    }
 }
 
 impl Store {
     /// Returns the cluster's agreed apply version. Commands up to this version may be proposed.
     pub const fn apply_version(&self) -> u32 {
         self.apply_version
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn every_write_of_a_named_port_needs_its_apply_version() {
+        for (proxy, is_gated) in [
+            (json!({"Upstreams": [{"DestinationName": "db"}]}), false),
+            (json!({"Upstreams": [{}, {"DestinationName": "db", "DestinationPort": "a"}]}), true),
+            (json!({"LocalServicePorts": [{"Name": "a", "Port": 1, "Default": true}]}), true),
+        ] {
+            let service = json!({"Service": "p", "Proxy": proxy});
+            let scope = json!({"partition": "default", "peer": ""});
+            let rows =
+                json!({"scope": scope, "node": {"Node": "n"}, "service": service, "checks": []});
+            let txn = |verb: &str| json!({"Txn": [{"Service": [verb, "n", service]}]});
+            for write in [json!({"Register": rows}), txn("set"), txn("cas")] {
+                for command in [json!({"GatewayRegister": write}), write] {
+                    let command: Command = serde_json::from_value(command).unwrap();
+                    assert_eq!(command.since() == MESH_PORTS_VERSION, is_gated, "{command:?}");
+                }
+            }
+        }
     }
 }

@@ -8,6 +8,7 @@ mod consumers;
 mod control_plane;
 mod links;
 mod mesh;
+mod ports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,6 +29,9 @@ pub use links::{
     gateway_registrations, has_mesh_gateway, is_outbound_only, retain_verified_gateways,
 };
 pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
+pub use ports::{
+    AnnouncedPorts, ListedPorts, WithheldPorts, WithheldReason, announced_ports, older_gateway,
+};
 
 use self::{
     consumers::ConsumerResolver,

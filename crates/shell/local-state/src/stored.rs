@@ -11,6 +11,10 @@ use serde_json::Value;
 
 use crate::Source;
 
+/// Follows the `Source` of an instance with named ports in the mesh. Consul and releases before 0.7
+/// then skip the file as invalid, instead of running the proxy against the default ports.
+const MESH_PORTS_SUFFIX: &str = ", with named ports that need Proconsul 0.7";
+
 /// A persisted service instance.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StoredService {
@@ -101,9 +105,10 @@ struct CheckFile<C> {
 
 impl StoredService {
     pub(crate) fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        let suffix = if self.row.uses_mesh_ports() { MESH_PORTS_SUFFIX } else { "" };
         serde_json::to_vec_pretty(&ServiceFile {
             service: &self.row,
-            source: self.source.as_str().to_owned(),
+            source: format!("{}{suffix}", self.source),
             token: self.token.as_ref().map(|token| token.expose().clone()),
             locally_registered_as_sidecar: self.sidecar,
             has_empty_tags: self.has_empty_tags,
@@ -124,9 +129,10 @@ impl StoredService {
         if row.id.is_empty() {
             return Err(DecodeError::MissingId);
         }
+        let source = Source::parse(file.source.trim_end_matches(MESH_PORTS_SUFFIX));
         Ok(Self {
             row,
-            source: Source::parse(&file.source).ok_or(DecodeError::Source(file.source))?,
+            source: source.ok_or(DecodeError::Source(file.source))?,
             token: file.token.filter(|token| !token.is_empty()).map(Secret::new),
             sidecar: file.locally_registered_as_sidecar,
             has_empty_tags: file.has_empty_tags,
@@ -219,6 +225,29 @@ mod tests {
             token: Some(Secret::new("c".into())),
         };
         assert_eq!(StoredCheck::decode(&check.encode().unwrap()).unwrap(), check);
+    }
+
+    #[test]
+    fn older_agents_cannot_parse_the_source_of_a_proxy_with_named_ports() {
+        for (proxy, is_portable) in [
+            (json!({"Upstreams": [{"DestinationName": "db"}]}), true),
+            (json!({"Upstreams": [{"DestinationName": "db", "DestinationPort": "admin"}]}), false),
+            (json!({"LocalServicePorts": [{"Name": "a", "Port": 1, "Default": true}]}), false),
+        ] {
+            let definition = ServiceDefinition::decode(&json!({"Name": "p", "Proxy": proxy}));
+            let row = definition.unwrap().instance();
+            let service = StoredService {
+                row,
+                source: Source::Api,
+                token: None,
+                sidecar: true,
+                has_empty_tags: false,
+            };
+            let bytes = service.encode().unwrap();
+            let file: ServiceFile<Value> = serde_json::from_slice(&bytes).unwrap();
+            assert_eq!(Source::parse(&file.source).is_some(), is_portable, "{proxy}");
+            assert_eq!(StoredService::decode(&bytes).unwrap(), service);
+        }
     }
 
     #[test]

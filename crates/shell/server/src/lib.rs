@@ -63,6 +63,7 @@ mod exclusions;
 mod key_confirmations;
 mod key_index;
 mod links;
+pub mod mesh_ports;
 mod node_dials;
 mod options;
 mod replica;

@@ -22,6 +22,9 @@ pub struct ClusterStatus {
     pub peering: bool,
     /// Index of the last command applied by the responding server.
     pub index: u64,
+    /// The cluster's apply version, or 0 if the responding server is older than 0.7.
+    #[serde(default)]
+    pub apply_version: u32,
 }
 
 /// Identity and Raft role of a server.
@@ -143,6 +146,7 @@ impl StatusReporter {
             servers,
             peering: self.peerings.peering_enabled(),
             index: self.replica.store().index(),
+            apply_version: self.replica.store().apply_version(),
         }
     }
 

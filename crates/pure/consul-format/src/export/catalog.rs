@@ -153,7 +153,16 @@ fn encode_service(writer: &mut Writer<'_>, original: &NodeService, peer: &str) -
     if !proxy.envoy_extensions.is_empty() && !writer.version.has(&[(15, 0)]) {
         writer.refuse(format!("EnvoyExtensions of {name}"));
     }
+    if !std::mem::take(&mut proxy.local_service_ports).is_empty() {
+        writer.omit_unless(&[], "LocalServicePorts", &name);
+    }
     proxy.upstreams.retain(|upstream| {
+        // Omit the whole upstream, because Consul would send its calls to the default port.
+        if !upstream.destination_port.is_empty() {
+            let target = named("upstream", &upstream.destination_name);
+            writer.omit_unless(&[], &format!("{target} with a DestinationPort"), &name);
+            return false;
+        }
         let is_kept = [&upstream.destination_partition, &upstream.destination_namespace]
             .iter()
             .all(|name| is_default(name) || &***name == "*");

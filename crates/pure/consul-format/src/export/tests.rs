@@ -383,6 +383,32 @@ fn named_ports_survive_a_restore_and_an_export() {
 }
 
 #[test]
+fn mesh_ports_are_unsupported_and_their_upstreams_are_omitted() {
+    let mut cluster = Cluster::new();
+    let proxy = json!({
+        "LocalServicePorts": [{"Name": "http", "Port": 80, "Default": true}],
+        "Upstreams": [{"DestinationName": "db", "DestinationPort": "a"}, {"DestinationName": "mq"}],
+    });
+    cluster.apply_json(json!({"Register": {
+        "scope": {"partition": "default", "peer": ""}, "checks": [],
+        "node": {"Node": "n", "Address": "10.0.0.1"},
+        "service": {"ID": "p", "Service": "p", "Kind": "connect-proxy", "Proxy": proxy},
+    }}));
+    assert!(cluster.export("1.22", false).is_err());
+    let export = cluster.export("1.22", true).unwrap();
+    let upstream = r#"the upstream "db" with a DestinationPort of the service "p""#;
+    assert_eq!(export.omitted, [r#"LocalServicePorts of the service "p""#, upstream]);
+    let record = records(&export, kinds::REGISTER).pop().unwrap().json().unwrap();
+    let proxy = &record["Service"]["Proxy"];
+    assert_eq!(
+        (&proxy["LocalServicePort"], &proxy["LocalServicePorts"]),
+        (&json!(80), &Json::Null)
+    );
+    assert_eq!(proxy["Upstreams"].as_array().unwrap().len(), 1);
+    assert_eq!(proxy["Upstreams"][0]["DestinationName"], "mq");
+}
+
+#[test]
 fn terms_prevent_an_export_and_only_limits_can_be_omitted() {
     for (field, value, is_protective) in [
         ("Suspended", json!(true), true),

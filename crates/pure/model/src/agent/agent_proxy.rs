@@ -6,7 +6,10 @@ use serde_json::{Map, Value};
 
 use crate::{
     PeerName, ProxyMode, ServiceName, Str,
-    catalog::{AccessLogs, ConnectProxy, Expose, MeshGatewayConfig, TransparentProxy, Upstream},
+    catalog::{
+        AccessLogs, ConnectProxy, Expose, MeshGatewayConfig, ServicePort, TransparentProxy,
+        Upstream,
+    },
     shape,
 };
 
@@ -22,6 +25,8 @@ pub struct AgentProxy {
     pub local_service_address: Str,
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub local_service_port: u16,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "shape::null_is_default")]
+    pub local_service_ports: Vec<ServicePort>,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub local_service_socket_path: Str,
     #[serde(skip_serializing_if = "ProxyMode::is_empty")]
@@ -52,6 +57,8 @@ pub struct AgentUpstream {
     pub destination_peer: PeerName,
     pub destination_name: ServiceName,
     #[serde(skip_serializing_if = "str::is_empty")]
+    pub destination_port: Str,
+    #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub local_bind_address: Str,
@@ -73,6 +80,7 @@ impl From<&ConnectProxy> for AgentProxy {
             destination_service_id: proxy.destination_service_id.clone(),
             local_service_address: proxy.local_service_address.clone(),
             local_service_port: proxy.local_service_port,
+            local_service_ports: proxy.local_service_ports.clone(),
             local_service_socket_path: proxy.local_service_socket_path.clone(),
             mode: proxy.mode.clone(),
             transparent_proxy: proxy.transparent_proxy.clone(),
@@ -93,6 +101,7 @@ impl From<&Upstream> for AgentUpstream {
             destination_namespace: upstream.destination_namespace.clone(),
             destination_peer: upstream.destination_peer.clone(),
             destination_name: upstream.destination_name.clone(),
+            destination_port: upstream.destination_port.clone(),
             datacenter: upstream.datacenter.clone(),
             local_bind_address: upstream.local_bind_address.clone(),
             local_bind_port: upstream.local_bind_port,

@@ -35,8 +35,8 @@ pub fn content_hash(service: &AgentService) -> u64 {
         .field("Proxy", service.proxy.as_ref().map(hash_proxy).unwrap_or_else(hash_nil))
         .field("Connect", connect.unwrap_or_else(hash_nil))
         .field("PeerName", hash_str(""));
-    // `Ports` is hashed only if it is non-empty, so that the hashes of single-port services stay
-    // unchanged.
+    // Named ports are hashed only if they are set, here and in the proxy, so that the hashes of
+    // single-port services equal those of Consul 1.22.
     if service.ports.is_empty() {
         return fields.hash;
     }
@@ -76,7 +76,7 @@ fn hash_connect(native: bool) -> u64 {
 }
 
 fn hash_proxy(proxy: &AgentProxy) -> u64 {
-    StructHash::named("AgentServiceConnectProxyConfig")
+    let fields = StructHash::named("AgentServiceConnectProxyConfig")
         .field("EnvoyExtensions", hash_list([]))
         .field("DestinationServiceName", hash_str(&proxy.destination_service_name))
         .field("DestinationServiceID", hash_str(&proxy.destination_service_id))
@@ -89,8 +89,12 @@ fn hash_proxy(proxy: &AgentProxy) -> u64 {
         .field("Upstreams", hash_list(proxy.upstreams.iter().map(hash_upstream)))
         .field("MeshGateway", hash_mesh_gateway(&proxy.mesh_gateway))
         .field("Expose", hash_expose(&proxy.expose))
-        .field("AccessLogs", hash_access_logs(&proxy.access_logs))
-        .hash
+        .field("AccessLogs", hash_access_logs(&proxy.access_logs));
+    if proxy.local_service_ports.is_empty() {
+        return fields.hash;
+    }
+    let ports = proxy.local_service_ports.iter().map(hash_named_port);
+    fields.field("LocalServicePorts", hash_list(ports)).hash
 }
 
 /// Hashes transparent proxy settings. Default settings hash like a nil pointer in Go.
@@ -119,7 +123,7 @@ fn hash_access_logs(logs: &AccessLogs) -> u64 {
 }
 
 fn hash_upstream(upstream: &AgentUpstream) -> u64 {
-    StructHash::named("Upstream")
+    let fields = StructHash::named("Upstream")
         .field("DestinationType", hash_str(&upstream.destination_type))
         .field("DestinationPartition", hash_str(&upstream.destination_partition))
         .field("DestinationNamespace", hash_str(&upstream.destination_namespace))
@@ -132,8 +136,11 @@ fn hash_upstream(upstream: &AgentUpstream) -> u64 {
         .field("LocalBindSocketMode", hash_str(&upstream.local_bind_socket_mode))
         .field("Config", hash_object(&upstream.config))
         .field("MeshGateway", hash_mesh_gateway(&upstream.mesh_gateway))
-        .field("CentrallyConfigured", hash_bool(false))
-        .hash
+        .field("CentrallyConfigured", hash_bool(false));
+    if upstream.destination_port.is_empty() {
+        return fields.hash;
+    }
+    fields.field("DestinationPort", hash_str(&upstream.destination_port)).hash
 }
 
 fn hash_mesh_gateway(gateway: &MeshGatewayConfig) -> u64 {

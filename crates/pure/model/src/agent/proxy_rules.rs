@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{ServiceDefinition, check_row::name_or_default};
-use crate::{Protocol, ServiceKind, catalog::Upstream, tenancy::DEFAULT};
+use crate::{
+    Protocol, ServiceKind,
+    catalog::{ConnectProxy, Upstream, ports::name_problem, validate_mesh_ports},
+    tenancy::DEFAULT,
+};
 
 /// Returns the validation errors of a `connect-proxy`.
 pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
@@ -22,6 +26,37 @@ pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
     problems.extend(upstream_problems(service));
     problems.extend(expose_problems(service));
     problems
+}
+
+/// Returns the reason why an instance of `kind` cannot have the `LocalServicePorts` of `proxy`.
+pub fn mesh_ports_problem(kind: &ServiceKind, proxy: &ConnectProxy) -> Option<String> {
+    let ports = &proxy.local_service_ports;
+    if ports.is_empty() {
+        return None;
+    }
+    if *kind != ServiceKind::ConnectProxy {
+        return Some(
+            "Proxy.LocalServicePorts is only for a connect-proxy; set it on the sidecar".into(),
+        );
+    }
+    if !proxy.local_service_socket_path.is_empty() {
+        return Some(
+            "Proxy.LocalServicePorts cannot be combined with Proxy.LocalServiceSocketPath; remove \
+             one of them"
+                .into(),
+        );
+    }
+    if let Err(error) = validate_mesh_ports(ports) {
+        return Some(format!("Proxy.LocalServicePorts: {error}"));
+    }
+    let port = proxy.local_service_port;
+    let default = ports.iter().find(|entry| entry.default)?.port;
+    (port != 0 && port != default).then(|| {
+        format!(
+            "Proxy.LocalServicePort {port} differs from the default port in \
+             Proxy.LocalServicePorts ({default}); omit LocalServicePort"
+        )
+    })
 }
 
 fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
@@ -78,14 +113,30 @@ fn upstream_problem(upstream: &Upstream, partition: &str) -> Option<String> {
     } else if port && unix {
         "only one of upstream local bind port or local socket path can be defined and nonzero"
     } else {
-        return None;
+        return destination_port_problem(upstream);
     };
     Some(text.to_owned())
 }
 
+fn destination_port_problem(upstream: &Upstream) -> Option<String> {
+    if upstream.destination_port.is_empty() {
+        return None;
+    }
+    let problem = if &*upstream.destination_type == "prepared_query" {
+        "a prepared query has no named ports; remove DestinationPort, or call the service".into()
+    } else {
+        name_problem(&upstream.destination_port)?
+    };
+    Some(format!("upstream {:?}: {problem}", upstream.destination_name))
+}
+
 fn describe_target(upstream: &Upstream) -> String {
+    let port = match &*upstream.destination_port {
+        "" => String::new(),
+        name => format!(", port={:?}", name.to_ascii_lowercase()),
+    };
     format!(
-        "[type={:?}, name={:?}, partition={:?}, namespace={:?}, peer={:?}, datacenter={:?}]",
+        "[type={:?}, name={:?}, partition={:?}, namespace={:?}, peer={:?}, datacenter={:?}{port}]",
         upstream.destination_type,
         upstream.destination_name,
         upstream.destination_partition,

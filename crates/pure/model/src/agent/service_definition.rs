@@ -79,15 +79,23 @@ impl ServiceDefinition {
 
     /// Reads a service definition from `fields`, accepting every key spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
+        Self::read_with_default_kind(fields, &ServiceKind::Typical)
+    }
+
+    /// `default_kind` is the kind that the instance will have if the definition names none.
+    fn read_with_default_kind(fields: &mut Fields<'_, '_>, default_kind: &ServiceKind) -> Self {
         let single = fields.nested("Check", CheckDefinition::read);
         let single = single.filter(|check| *check != CheckDefinition::default());
         fields.reject_if_set("AI");
         let checks = fields.objects("Checks", CheckDefinition::read);
-        let proxy = fields.nested("Proxy", read_proxy);
+        let mut proxy = fields.nested("Proxy", read_proxy).unwrap_or_default();
         let connect = fields.nested("Connect", read_connect);
-        let (port, ports) = ServicePort::read_all(fields);
+        let kind: ServiceKind = fields.text("Kind").into();
+        let effective_kind = if kind.is_empty() { default_kind } else { &kind };
+        let is_sidecar = *effective_kind == ServiceKind::ConnectProxy;
+        let (port, ports) = proxy.read_instance_ports(fields, is_sidecar);
         Self {
-            kind: fields.text("Kind").into(),
+            kind,
             id: fields.text("ID"),
             name: fields.text("Name").into(),
             has_empty_tags: fields.is_empty_collection("Tags"),
@@ -106,7 +114,7 @@ impl ServiceDefinition {
             token: Secret::new(fields.text("Token").to_string()),
             enable_tag_override: fields.flag("EnableTagOverride").unwrap_or_default(),
             locality: fields.nested("Locality", Locality::read),
-            proxy: proxy.unwrap_or_default(),
+            proxy,
             connect: connect.unwrap_or_default(),
             partition: fields.text("Partition"),
             namespace: fields.text("Namespace"),
@@ -128,8 +136,12 @@ fn read_proxy(fields: &mut Fields<'_, '_>) -> ConnectProxy {
 fn read_connect(fields: &mut Fields<'_, '_>) -> ConnectDefinition {
     ConnectDefinition {
         native: fields.flag("Native").unwrap_or_default(),
-        sidecar_service: fields.nested("SidecarService", ServiceDefinition::read).map(Box::new),
+        sidecar_service: fields.nested("SidecarService", read_sidecar).map(Box::new),
     }
+}
+
+fn read_sidecar(fields: &mut Fields<'_, '_>) -> ServiceDefinition {
+    ServiceDefinition::read_with_default_kind(fields, &ServiceKind::ConnectProxy)
 }
 
 #[cfg(test)]

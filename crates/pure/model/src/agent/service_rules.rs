@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use super::{
     CheckDefinition, ConnectDefinition, InvalidCheck, MultiError, RawWeights, ServiceDefinition,
     check_row::validate_namespace,
-    proxy_rules::{gateway_problems, proxy_problems},
+    proxy_rules::{gateway_problems, mesh_ports_problem, proxy_problems},
 };
 use crate::{
     ServiceKind, Str,
@@ -120,15 +120,25 @@ impl ServiceDefinition {
         self.port == 0 && self.socket_path.is_empty()
     }
 
+    fn ports_problem(&self) -> Option<String> {
+        if self.ports.is_empty() || self.kind.is_typical() {
+            return validate_ports(self.port, &self.ports).err().map(|error| error.to_string());
+        }
+        Some(if self.kind != ServiceKind::ConnectProxy {
+            format!("Ports cannot be set for a {}; use Port", self.kind)
+        } else if self.proxy.local_service_ports.is_empty() {
+            "Ports cannot be set for a connect-proxy; use Port and Proxy.LocalServicePorts".into()
+        } else {
+            "Ports differs from Proxy.LocalServicePorts; omit Ports".into()
+        })
+    }
+
     /// Returns the validation errors that do not depend on an assigned port. These rules can
     /// therefore be applied to a sidecar before the agent assigns its port.
     fn port_independent_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if !self.ports.is_empty() && !self.kind.is_empty() {
-            problems.push(format!("Ports cannot be set for a {}; use Port", self.kind));
-        }
-        problems
-            .extend(validate_ports(self.port, &self.ports).err().map(|error| error.to_string()));
+        problems.extend(self.ports_problem());
+        problems.extend(mesh_ports_problem(&self.kind, &self.proxy));
         if self.kind == ServiceKind::ConnectProxy {
             problems.extend(proxy_problems(self));
         }

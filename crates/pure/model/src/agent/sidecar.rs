@@ -15,6 +15,9 @@ impl ServiceDefinition {
     /// An unset port stays 0, and the agent later assigns a port from its sidecar port range. This
     /// method does not add the default checks, because [`default_sidecar_checks`] needs the
     /// assigned port.
+    ///
+    /// The parent's `Ports` are not inherited, because they may include ports that only local
+    /// clients should reach.
     pub fn sidecar(&self) -> Option<Self> {
         let mut sidecar = Self::clone(self.connect.sidecar_service.as_ref()?);
         let id = self.instance_id();
@@ -59,7 +62,8 @@ impl ServiceDefinition {
         if !proxy.local_service_socket_path.is_empty() {
             return;
         }
-        let complete = !proxy.local_service_address.is_empty() && proxy.local_service_port != 0;
+        let complete = !proxy.local_service_ports.is_empty()
+            || (!proxy.local_service_address.is_empty() && proxy.local_service_port != 0);
         if !complete && !self.socket_path.is_empty() {
             proxy.local_service_socket_path = self.socket_path.clone();
             return;

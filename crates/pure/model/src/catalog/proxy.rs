@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy};
+use super::{
+    ports::ServicePort,
+    proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy},
+};
 use crate::{PeerName, Protocol, ServiceName, Str, shape, string_enum::string_enum};
 
 /// Suffix appended to a service name or instance ID to name its sidecar proxy.
@@ -59,6 +62,14 @@ pub struct ConnectProxy {
     pub local_service_address: Str,
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub local_service_port: u16,
+    /// The application's ports that callers may select by name. The default one equals
+    /// `local_service_port`.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "shape::null_is_default"
+    )]
+    pub local_service_ports: Vec<ServicePort>,
     /// Unix socket path, used instead of the address and port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_service_socket_path: Str,
@@ -144,6 +155,9 @@ pub struct Upstream {
     pub destination_peer: PeerName,
     #[serde(default)]
     pub destination_name: ServiceName,
+    /// Name of one of the destination's `local_service_ports`, or empty for its default port.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub destination_port: Str,
     #[serde(default)]
     pub datacenter: Str,
     /// Address on which the proxy listens for the local application.

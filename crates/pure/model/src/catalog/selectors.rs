@@ -52,6 +52,7 @@ pub const NODE: &[Field] = &[
 pub const ADDRESS: &[Field] = &[field("Address", String), field("Port", Int)];
 pub const WEIGHTS: &[Field] = &[field("Passing", Int), field("Warning", Int)];
 pub const MESH_GATEWAY: &[Field] = &[field("Mode", String)];
+const NAMED_PORT: &[Field] = &[field("Name", String), field("Port", Int), field("Default", Bool)];
 const EXPOSE_PATH: &[Field] = &[
     field("ListenerPort", Int),
     field("Path", String),
@@ -66,6 +67,7 @@ const UPSTREAM: &[Field] = &[
     field("DestinationPartition", String),
     field("DestinationPeer", String),
     field("DestinationName", String),
+    field("DestinationPort", String),
     field("Datacenter", String),
     field("LocalBindAddress", String),
     field("LocalBindPort", Int),
@@ -95,6 +97,7 @@ pub const PROXY: &[Field] = &[
     field("DestinationServiceID", String),
     field("LocalServiceAddress", String),
     field("LocalServicePort", Int),
+    field("LocalServicePorts", List(&Object(NAMED_PORT))),
     field("LocalServiceSocketPath", String),
     field("Mode", String),
     field("Upstreams", List(&Object(UPSTREAM))),

@@ -164,9 +164,17 @@ impl NodeService {
     }
 
     /// Sets `port` to the default port in `ports` if `port` is 0. Rows stored by Consul may have
-    /// only `ports` set.
+    /// only `ports` set. The same applies to a sidecar's local port.
     pub fn fill_default_port(&mut self) {
         self.port = port_or_default(self.port, &self.ports);
+        self.proxy.fill_default_port();
+    }
+
+    /// Returns `true` if the instance offers or calls a named port in the mesh. Consul and releases
+    /// before 0.7 would ignore the names, and use the default port.
+    pub fn uses_mesh_ports(&self) -> bool {
+        !self.proxy.local_service_ports.is_empty()
+            || self.proxy.upstreams.iter().any(|upstream| !upstream.destination_port.is_empty())
     }
 
     /// Looks up a port by name. An exact match is preferred; otherwise case is ignored, as in DNS.

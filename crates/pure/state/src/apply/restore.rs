@@ -150,6 +150,12 @@ pub fn has_partner_settings(store: &Store) -> bool {
         || store.peerings.rows.values().any(|row| row.value.tunnel.is_some())
 }
 
+/// Returns `true` if a proxy has named ports, which a server before [`crate::MESH_PORTS_VERSION`]
+/// would drop.
+pub fn has_mesh_ports(store: &Store) -> bool {
+    store.services.rows.values().any(|row| row.value.uses_mesh_ports())
+}
+
 /// Returns `true` if archive parts are staged. The restore may have been abandoned.
 pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()

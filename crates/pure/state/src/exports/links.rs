@@ -52,7 +52,7 @@ pub fn is_outbound_only(reader: &Reader<'_>, partition: &str) -> bool {
 }
 
 /// Returns the keys of the verified mesh gateways in `services_by_kind`.
-fn gateway_keys<'s>(reader: &Reader<'s>, partition: &str) -> Vec<&'s Key> {
+pub(super) fn gateway_keys<'s>(reader: &Reader<'s>, partition: &str) -> Vec<&'s Key> {
     let prefix = kind_prefix(&Scope::local(partition), &ServiceKind::MeshGateway);
     let unverified = &reader.store.unverified_gateways;
     reader.watch(unverified, &prefix);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{
     CheckServiceNode, HealthCheck, Node, NodeService, Str,
-    catalog::{ConnectProxy, Locality, MeshGatewayConfig, Upstream},
+    catalog::{ConnectProxy, Locality, MeshGatewayConfig, ServicePort, Upstream},
 };
 use serde_json::{Map, Value};
 use syntax::duration::GoDuration;
@@ -46,9 +46,6 @@ pub(super) fn service(row: &NodeService) -> pb::NodeService {
             spiffe_id: strings(&meta.spiffe_id),
         }
     });
-    let ports = row.ports.iter().map(|entry| {
-        message! { ServicePort, entry, [name], port: entry.port.into(), default: entry.default }
-    });
     let connect =
         pb::ServiceConnect { native: row.connect.native, sidecar_service: None, peer_meta };
     let weights =
@@ -57,7 +54,7 @@ pub(super) fn service(row: &NodeService) -> pb::NodeService {
         tags: strings(&row.tags),
         meta: string_map(&row.meta),
         port: row.port.into(),
-        ports: ports.collect(),
+        ports: row.ports.iter().map(named_port).collect(),
         legacy_ports: Vec::new(),
         weights: Some(weights),
         enable_tag_override: row.enable_tag_override,
@@ -69,6 +66,10 @@ pub(super) fn service(row: &NodeService) -> pb::NodeService {
         enterprise_meta: Some(common::EnterpriseMeta::default()),
         raft_index: Some(raft_index(row.create_index, row.modify_index)),
     }
+}
+
+fn named_port(entry: &ServicePort) -> pb::ServicePort {
+    message! { ServicePort, entry, [name], port: entry.port.into(), default: entry.default }
 }
 
 fn proxy(row: &ConnectProxy) -> pb::ConnectProxyConfig {
@@ -93,6 +94,7 @@ fn proxy(row: &ConnectProxy) -> pb::ConnectProxyConfig {
             local_service_socket_path, mode
         ],
         local_service_port: row.local_service_port.into(),
+        local_service_ports: row.local_service_ports.iter().map(named_port).collect(),
         config: (!row.config.is_empty()).then(|| json_struct(&row.config)),
         upstreams: row.upstreams.iter().map(upstream).collect(),
         mesh_gateway: Some(mesh_gateway(&row.mesh_gateway)),
@@ -114,8 +116,8 @@ fn upstream(row: &Upstream) -> pb::Upstream {
     message! { Upstream, row,
         [
             destination_type, destination_namespace, destination_partition, destination_peer,
-            destination_name, datacenter, local_bind_address, local_bind_socket_path,
-            local_bind_socket_mode
+            destination_name, destination_port, datacenter, local_bind_address,
+            local_bind_socket_path, local_bind_socket_mode
         ],
         local_bind_port: row.local_bind_port.into(),
         config: (!row.config.is_empty()).then(|| json_struct(&row.config)),

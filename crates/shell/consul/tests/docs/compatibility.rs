@@ -30,8 +30,8 @@ const NEWER_FIELDS_SECTION: &str = "
 ## Fields added in newer versions of the Go API client
 
 Version 1.34.5 of the Go API client, `github.com/hashicorp/consul/api`, includes fields that are not
-in Consul 1.22 or that were added in a 1.22 patch release. Of these, Proconsul supports the `Ports`
-field of services, the `Name` field of ACL tokens, and the `TokenNameFormat`, `OIDCClientUsePKCE`
+in Consul 1.22 or that were added in a 1.22 patch release. Of these, Proconsul supports the `Ports`,
+`Proxy.LocalServicePorts` and `Upstreams.DestinationPort` fields of services, the `Name` field of ACL tokens, and the `TokenNameFormat`, `OIDCClientUsePKCE`
 and `OIDCClientAssertion` fields of auth methods.
 
 The following fields are not supported. Proconsul ignores them if they are empty, and returns a
@@ -39,7 +39,7 @@ The following fields are not supported. Proconsul ignores them if they are empty
 
 | Object | Fields |
 | --- | --- |
-| Service | `AI`, `Proxy.LocalServicePorts`, `Upstreams.DestinationPort` |
+| Service | `AI` |
 | `service-defaults` | `Limits.PassiveHealthCheck`, and the `Consecutive5xx`, `ConsecutiveGatewayFailure` and `EnforcingConsecutiveGatewayFailure` fields of `PassiveHealthCheck` |
 | `api-gateway` | `TLS`, `Defaults`, `ExtAuthz`, `Listeners.TLS.SDS` |
 | `http-route` | `Filters.ExtProc`, `Filters.ExtAuthz`, and the `Invert` field of a header match |

@@ -108,10 +108,25 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     {
         return Err(error.into());
     }
+    require_mesh_ports(&call, &definition).await?;
     call.prepare_registration(&definition.namespace).await?;
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;
     Ok(references::warn(&call, referenced, Reply::empty_ok()).await)
+}
+
+/// Rejects named ports if the servers are known not to store them. While no server responds, the
+/// agent registers the instance, and anti-entropy reports a rejection later.
+async fn require_mesh_ports(call: &Call, definition: &ServiceDefinition) -> Result<(), HttpError> {
+    let mut definitions =
+        std::iter::once(definition).chain(definition.connect.sidecar_service.as_deref());
+    if !definitions.any(|it| it.instance().uses_mesh_ports()) {
+        return Ok(());
+    }
+    match server::mesh_ports::require_support(|| call.cluster().status()).await {
+        Err(server::RpcError::InvalidRequest(text)) => Err(HttpError::bad_request(text)),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the peers, partitions, namespaces and prepared queries that the upstreams name. Their

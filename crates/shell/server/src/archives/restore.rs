@@ -15,8 +15,8 @@ use raft::rt::{self, channel::Mutex};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{
-    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, PEER_GROUPS_VERSION, Store,
-    TERMS_VERSION, pack_for_log, query, restore_report,
+    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, MESH_PORTS_VERSION, PEER_GROUPS_VERSION,
+    Store, TERMS_VERSION, pack_for_log, query, restore_report,
 };
 
 use super::{
@@ -246,7 +246,7 @@ impl SnapshotRestorer {
             let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
-            let feature = PeerFeature::newest_in(&store);
+            let feature = NewerFeature::newest_in(&store);
             state::limit_encoding(&mut store, &running);
             let packed = (mode == RestoreMode::Apply).then(|| pack_for_log(&store)).transpose();
             let packed = packed.map_err(|error| RpcError::internal(&error))?;
@@ -419,15 +419,19 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     })
 }
 
-/// A part of a snapshot that restricts peers, and that an earlier release would drop.
+/// A part of a snapshot that an earlier release would drop, with an effect on who reaches what.
 #[derive(Clone, Copy)]
-enum PeerFeature {
+enum NewerFeature {
     Terms,
     Groups,
+    MeshPorts,
 }
 
-impl PeerFeature {
+impl NewerFeature {
     fn newest_in(store: &Store) -> Option<Self> {
+        if state::restore::has_mesh_ports(store) {
+            return Some(Self::MeshPorts);
+        }
         if state::peer_groups::are_in_use(store) {
             return Some(Self::Groups);
         }
@@ -440,6 +444,7 @@ impl PeerFeature {
                 (TERMS_VERSION, "0.5.0", "peering terms, a tunnel or a peering token that expires")
             }
             Self::Groups => (PEER_GROUPS_VERSION, "0.6.0", "peer groups"),
+            Self::MeshPorts => (MESH_PORTS_VERSION, "0.7.0", "proxies with named ports"),
         };
         replica.wait_for_apply_version(version).await;
         if replica.store().apply_version() >= version {

@@ -17,6 +17,7 @@ use crate::{
     leader::request::{
         Forwarded, LeaderRequest, LeaderResponse, SUBMIT, Served, Submission, TxnResponse,
     },
+    mesh_ports,
 };
 
 /// Maximum time for which a follower delays the response to a forwarded write until it has applied
@@ -40,6 +41,9 @@ impl LocalBackend {
         caller: &Caller,
         command: Command,
     ) -> Result<Accepted, RpcError> {
+        if command.uses_mesh_ports() {
+            Box::pin(self.require_mesh_ports()).await?;
+        }
         let submission = self.new_submission();
         let mut failed = None;
         if self.leads().await? {
@@ -74,6 +78,9 @@ impl LocalBackend {
             return self.read_txn(caller, operations, consistency).await;
         }
         validate_txn(&operations, Some(self.replica.options().kv_max_value_size))?;
+        if operations.iter().any(TxnOperation::uses_mesh_ports) {
+            Box::pin(self.require_mesh_ports()).await?;
+        }
         if self.leads_alone().await? {
             return self.executor.run_txn(caller, self.new_submission(), operations).await;
         }
@@ -154,6 +161,12 @@ impl LocalBackend {
             return Err(RpcError::InvalidRequest(message.into()));
         }
         Ok(served)
+    }
+
+    async fn require_mesh_ports(&self) -> Result<(), RpcError> {
+        // A sole voter first waits for its own election.
+        self.leads().await?;
+        mesh_ports::require_support(|| std::future::ready(Ok(self.status.status()))).await
     }
 
     fn new_submission(&self) -> Submission {

@@ -13,6 +13,7 @@ use crate::{
         Forwarded, LeaderRequest, LeaderResponse, READ_TXN, READY, ReadTxn, STATUS, SUBMIT, Served,
         Submission, TxnResponse,
     },
+    mesh_ports,
     operation::{Operation, Outcome},
     read::engine::Consistency,
     status::{ClusterStatus, ServerHealth},
@@ -35,6 +36,9 @@ impl<R: ServerRoute> RemoteWrites<R> {
         caller: &Caller,
         command: Command,
     ) -> Result<Accepted, RpcError> {
+        if command.uses_mesh_ports() {
+            Box::pin(mesh_ports::require_support(|| self.status())).await?;
+        }
         self.submit(caller, &LeaderRequest::Command(command)).await?.into_accepted()
     }
 
@@ -53,6 +57,9 @@ impl<R: ServerRoute> RemoteWrites<R> {
         operations: Vec<TxnOperation>,
         consistency: Consistency,
     ) -> Result<TxnResponse, RpcError> {
+        if operations.iter().any(TxnOperation::uses_mesh_ports) {
+            Box::pin(mesh_ports::require_support(|| self.status())).await?;
+        }
         if operations.iter().any(TxnOperation::is_write) {
             return self.submit(caller, &LeaderRequest::Txn(operations)).await?.into_txn();
         }

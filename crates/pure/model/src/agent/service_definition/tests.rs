@@ -125,14 +125,7 @@ proptest! {
 
 #[test]
 fn reports_newer_service_fields_as_unsupported() {
-    let upstreams = json!({"Upstreams": [{"DestinationPort": "admin"}]});
-    for (service, path) in [
-        (json!({"AI": {"Role": "agent"}}), "AI"),
-        (json!({"Proxy": {"LocalServicePorts": [{"Port": 1}]}}), "Proxy.LocalServicePorts"),
-        (json!({"Proxy": upstreams}), "Proxy.Upstreams[0].DestinationPort"),
-    ] {
-        let error = decode(&service, ServiceDefinition::read).unwrap_err().to_string();
-        assert_eq!(error, format!("\"{path}\" is not supported; remove it"));
-    }
+    let error = decode(&json!({"AI": {"Role": "agent"}}), ServiceDefinition::read).unwrap_err();
+    assert_eq!(error.to_string(), "\"AI\" is not supported; remove it");
     assert!(decode(&json!({"AI": null}), ServiceDefinition::read).is_ok());
 }

@@ -46,13 +46,8 @@ pub(super) fn merge_upstream_configs(
     if upstream_id.is_empty() && !is_transparent {
         return;
     }
-    let mut configs = resolve_upstream_configs(
-        entries,
-        defaults,
-        tenancy,
-        &proxy.mesh_gateway,
-        upstream_id.clone(),
-    );
+    let mut configs =
+        resolve_upstream_configs(entries, defaults, tenancy, &proxy.mesh_gateway, upstream_id);
     for upstream in &mut proxy.upstreams {
         let config = target_id(upstream, tenancy).and_then(|upstream_id| configs.get(&upstream_id));
         if let Some(config) = config {
@@ -60,7 +55,10 @@ pub(super) fn merge_upstream_configs(
         }
     }
     if is_transparent {
-        configs.retain(|other, _| !upstream_id.contains(other));
+        // An upstream that names a port does not stand for the service's virtual addresses.
+        let unnamed = proxy.upstreams.iter().filter(|it| it.destination_port.is_empty());
+        let registered: BTreeSet<_> = unnamed.filter_map(|it| target_id(it, tenancy)).collect();
+        configs.retain(|other, _| !registered.contains(other));
         proxy.upstreams.extend(configs.into_iter().map(|(upstream_id, config)| Upstream {
             destination_namespace: upstream_id.tenancy.namespace,
             destination_partition: upstream_id.tenancy.partition,

@@ -1,6 +1,9 @@
 //! Imports nodes, service instances, checks, KV entries and sessions.
 
-use model::{HealthCheck, Indexed, Scope, tenancy::DEFAULT};
+use model::{
+    HealthCheck, Indexed, NodeService, Scope, ServiceKind, agent::mesh_ports_problem,
+    tenancy::DEFAULT,
+};
 use syntax::decoder::is_zero_value;
 
 use super::{SnapshotImport, rows, set_create_index, text::describe, to_json};
@@ -10,14 +13,19 @@ use crate::{
     keys::{check_key, kv_key, node_key, service_key, session_key},
 };
 
-/// Returns the fields that `service` sets, of those that Consul 2 adds and our rows lack.
-fn newer_fields(service: &Value<'_>) -> Vec<&'static str> {
-    let proxy = service.field("Proxy");
-    let upstreams = proxy.field("Upstreams").items().iter();
-    let owners = [(service, "AI"), (proxy, "LocalServicePorts")].into_iter();
-    let owners = owners.chain(upstreams.map(|upstream| (upstream, "DestinationPort")));
-    let set = owners.filter(|(owner, field)| !is_zero_value(&to_json(owner.field(field))));
-    set.map(|(_, field)| field).collect()
+/// Gives a local sidecar the named ports that it offered under Consul. If our rules reject them, it
+/// keeps only its default port, and the cause is returned.
+fn fit_mesh_ports(service: &mut NodeService) -> Option<String> {
+    let proxy = &mut service.proxy;
+    // Only consul-k8s's form has no other way to reach the application.
+    let has_no_target = proxy.local_service_port == 0 && proxy.local_service_socket_path.is_empty();
+    if service.kind == ServiceKind::ConnectProxy && has_no_target {
+        proxy.take_application_ports(&mut service.ports);
+    }
+    let problem = mesh_ports_problem(&service.kind, &service.proxy)?;
+    service.fill_default_port();
+    service.proxy.local_service_ports.clear();
+    Some(problem)
 }
 
 impl SnapshotImport<'_> {
@@ -27,14 +35,22 @@ impl SnapshotImport<'_> {
         let name = record.text("Node");
         let non_nil = |field| record.get(field).filter(|value| **value != Value::Nil);
         if let Some(service) = non_nil("Service") {
-            let lost = newer_fields(service).join(", ");
-            let (service, changes) = rows::fitted_service(service)?;
+            let has_ai = !is_zero_value(&to_json(service.field("AI")));
+            let (mut service, changes) = rows::fitted_service(service)?;
             let label = || describe(kinds::REGISTER, record);
             if !changes.is_empty() {
                 self.warn(&format!("changed: the {}: {}", label(), changes.join(", ")));
             }
-            if !lost.is_empty() {
-                self.warn_loss(&format!("changed: the {} loses {lost}", label()));
+            if has_ai {
+                self.warn_loss(&format!("changed: the {} loses AI", label()));
+            }
+            if scope.is_local()
+                && let Some(problem) = fit_mesh_ports(&mut service)
+            {
+                self.warn_loss(&format!(
+                    "changed: the {} loses its named ports: {problem}",
+                    label()
+                ));
             }
             let (create, modify) = service.indexes();
             let key = service_key(&scope, name, &service.namespace, &service.id);

@@ -146,8 +146,8 @@ structs! {
     Weights { passing warning }
     ConnectProxy {
         transparent_proxy access_logs envoy_extensions destination_service_name
-        destination_service_id local_service_address local_service_port local_service_socket_path
-        mode config upstreams mesh_gateway expose
+        destination_service_id local_service_address local_service_port local_service_ports
+        local_service_socket_path mode config upstreams mesh_gateway expose
     }
     Connect { native peer_meta }
     TransparentProxy { outbound_listener_port dialed_directly }
@@ -155,8 +155,8 @@ structs! {
     EnvoyExtension { name required arguments consul_version envoy_version }
     Upstream {
         destination_type destination_namespace destination_partition destination_peer
-        destination_name datacenter local_bind_address local_bind_port local_bind_socket_path
-        local_bind_socket_mode config mesh_gateway centrally_configured
+        destination_name destination_port datacenter local_bind_address local_bind_port
+        local_bind_socket_path local_bind_socket_mode config mesh_gateway centrally_configured
     }
     MeshGatewayConfig { mode }
     Expose { checks paths }

@@ -1,8 +1,8 @@
 //! Decodes the `Service` field of a catalog registration.
 
 use model::{
-    NodeService, Nullable,
-    catalog::{Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights},
+    NodeService, Nullable, ServiceKind,
+    catalog::{Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, Weights},
 };
 use syntax::decoder::Fields;
 
@@ -15,7 +15,6 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.address = fields.text("Address");
     service.tagged_addresses = fields.object_map("TaggedAddresses", ServiceAddress::read);
     service.meta = Nullable::read(fields, "Meta", Fields::string_map);
-    (service.port, service.ports) = ServicePort::read_all(fields);
     service.socket_path = fields.text("SocketPath");
     service.weights = fields
         .nested("Weights", |weights| Weights {
@@ -26,6 +25,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.enable_tag_override = fields.flag("EnableTagOverride").unwrap_or_default();
     service.locality = fields.nested("Locality", Locality::read);
     service.proxy = fields.nested("Proxy", ConnectProxy::read).unwrap_or_default();
+    let is_sidecar = service.kind == ServiceKind::ConnectProxy;
+    (service.port, service.ports) = service.proxy.read_instance_ports(fields, is_sidecar);
     service.connect = fields.nested("Connect", read_connect).unwrap_or_default();
     fields.reject_if_set("AI");
     service.partition = fields.text("Partition");

@@ -233,12 +233,11 @@ fn instance_with_the_reserved_key_is_skipped_and_named() {
 fn unreadable_instances_are_named_and_a_skipped_check_counts_as_critical() {
     let nested = (0..70).fold(json!(1), |inner, _| json!({"a": inner}));
     let check = json!({"Node": "n", "CheckID": "c", "ServiceID": "db", "Notes": 1});
-    let upstreams = json!({"Upstreams": [{"DestinationPort": "admin"}], "LocalServicePorts": []});
     let Restored { store, losses, .. } = import_records(&[
         on_node("Address", &json!("10.0.0.1")),
         on_node("Service", &json!({"ID": "odd", "Tags": 1})),
         on_node("Service", &json!({"ID": "deep", "Proxy": {"Config": nested}})),
-        on_node("Service", &json!({"ID": "db", "Service": "db", "Proxy": upstreams})),
+        on_node("Service", &json!({"ID": "db", "Service": "db", "AI": {"Role": "agent"}})),
         on_node("Check", &check),
     ]);
     assert_starts(
@@ -246,13 +245,43 @@ fn unreadable_instances_are_named_and_a_skipped_check_counts_as_critical() {
         &[
             "skipped: the service instance odd of node n: ",
             "skipped: a proxy whose Config is nested too deeply",
-            "changed: the service instance db of service db of node n loses DestinationPort",
+            "changed: the service instance db of service db of node n loses AI",
             "skipped: the check c of service instance db of node n: ",
         ],
     );
     assert_eq!(store.services.rows.len(), 1);
     let check = &store.checks.rows.values().next().unwrap().value;
     assert_eq!((&*check.service_id, check.status.as_str()), ("db", "critical"));
+}
+
+#[test]
+fn sidecars_keep_valid_named_ports_and_gain_none() {
+    let ports = |name: &str| json!([{"Name": name, "Port": 80, "Default": true}]);
+    let sidecar = |id: &str, ports: Json, proxy: Json| {
+        let row = json!({"ID": id, "Service": "p", "Kind": "connect-proxy", "Port": 20000,
+            "Ports": ports, "Proxy": proxy});
+        on_node("Service", &row)
+    };
+    let upstreams = json!([{"DestinationName": "api", "DestinationPort": "admin"}]);
+    let Restored { store, losses, .. } = import_records(&[
+        on_node("Address", &json!("10.0.0.1")),
+        sidecar(
+            "a",
+            Json::Null,
+            json!({"LocalServicePorts": ports("http"), "Upstreams": upstreams}),
+        ),
+        sidecar("b", ports("http"), json!({})),
+        sidecar("c", ports("http"), json!({"LocalServicePort": 80})),
+        sidecar("d", Json::Null, json!({"LocalServicePorts": ports("a_b")})),
+    ]);
+    assert_starts(
+        &losses,
+        &["changed: the service instance d of service p of node n loses its named"],
+    );
+    let proxies: Vec<_> = store.services.rows.values().map(|row| &row.value.proxy).collect();
+    let lists = proxies.iter().map(|it| (it.local_service_port, it.local_service_ports.len()));
+    assert_eq!(lists.collect::<Vec<_>>(), [(80, 1), (80, 1), (80, 0), (80, 0)]);
+    assert_eq!(&*proxies[0].upstreams[0].destination_port, "admin");
 }
 
 #[test]
