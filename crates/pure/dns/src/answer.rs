@@ -141,8 +141,8 @@ impl Answerer<'_> {
             }
             ParsedName::Connect { name, location } => self.answer_connect(question, name, location),
             ParsedName::Node { name, location } => self.answer_node(question, name, location),
-            ParsedName::Virtual { name, location } => {
-                self.answer_virtual_ip(question, name, location)
+            ParsedName::Virtual { name, port, location } => {
+                self.answer_virtual_ip(question, name, port.as_deref(), location)
             }
             ParsedName::Address(ip) => Some(self.answer_addr(question, *ip)),
             ParsedName::Ingress { name, location } => self.answer_ingress(question, name, location),
@@ -154,15 +154,21 @@ impl Answerer<'_> {
     }
 
     /// Answers with the service's virtual IP. The answer is an empty NOERROR if the service is
-    /// unknown or has no virtual IP. Returns `None` if the name refers to another datacenter.
+    /// unknown or has no virtual IP. Returns `None` if the name refers to another datacenter, or to
+    /// a port that calls to the virtual IP do not reach.
     fn answer_virtual_ip(
         &self,
         question: &Question<'_>,
         name: &str,
+        port: Option<&str>,
         location: &Location,
     ) -> Option<Draft> {
         let locality = self.resolve_locality(location)?;
-        let found = self.catalog.virtual_address(&locality.selector(name, None, true));
+        let selector = locality.selector(name, None, true);
+        if port.is_some_and(|port| self.catalog.is_other_port(&selector, port)) {
+            return None;
+        }
+        let found = self.catalog.virtual_address(&selector);
         let record = |ip| self.address_record(question, ip);
         // The address is returned regardless of the requested record type, as in Consul.
         Some(Draft {

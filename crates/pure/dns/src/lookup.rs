@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, Node, NodeName, Scope, ServiceName, Str, Tenancy,
-    tenancy::ALL_NAMESPACES,
+    mesh::port, tenancy::ALL_NAMESPACES,
 };
 use state::{
     ServiceQuery,
@@ -130,6 +130,28 @@ impl<'a> Catalog<'a> {
             service: ServiceName::of(selector.service).folded(),
         };
         self.query(&query).rows().as_ref().map(|row| row.address().into())
+    }
+
+    /// Returns `true` if the service or a sidecar lists the port `name`, and it is not known to be
+    /// the default one. An imported proxy does not say which of its ports that is.
+    pub(crate) fn is_other_port(&self, selector: &InstanceSelector<'_>, name: &str) -> bool {
+        let mut is_announced = false;
+        let mut is_default = false;
+        for connect in [true, false] {
+            let instances = self.instances(&InstanceSelector { connect, ..*selector });
+            for CheckServiceNode { service, .. } in instances.rows().iter() {
+                let listed = service.ports.iter().chain(&service.proxy.local_service_ports);
+                for entry in listed.filter(|entry| entry.name.eq_ignore_ascii_case(name)) {
+                    if !entry.default {
+                        return true;
+                    }
+                    is_default = true;
+                }
+                is_announced |=
+                    connect && port::is_listed(service, !selector.scope.is_local(), name);
+            }
+        }
+        is_announced && !is_default
     }
 
     /// Returns `true` if the namespace and its partition exist.

@@ -30,6 +30,8 @@ pub enum ParsedName {
     /// Lookup of a service's virtual IP.
     Virtual {
         name: String,
+        /// The label before the name, which may be the name of a port.
+        port: Option<String>,
         /// Partition, namespace and cluster of the lookup. The cluster is local or a peer, never a
         /// named datacenter.
         location: Location,
@@ -172,7 +174,12 @@ impl NameSplit<'_> {
                 Some(ParsedName::Ingress { name: last, location: location()?.without_peer() })
             }
             LookupKind::Virtual => {
-                Some(ParsedName::Virtual { name: last, location: Location::parse_virtual(suffix)? })
+                let port = parts.iter().nth_back(1).map(|label| (*label).to_owned());
+                Some(ParsedName::Virtual {
+                    name: last,
+                    port,
+                    location: Location::parse_virtual(suffix)?,
+                })
             }
             LookupKind::Node => parse_node(parts, location()?),
             LookupKind::Query => parse_prepared_query(parts, location()?),

@@ -83,7 +83,8 @@ fn connect_and_ingress_ignore_peers() {
 
 #[test]
 fn bare_label_after_virtual_is_a_peer() {
-    let virtual_lookup = |location| Some(ParsedName::Virtual { name: "web".into(), location });
+    let virtual_lookup =
+        |location| Some(ParsedName::Virtual { name: "web".into(), port: None, location });
     assert_eq!(parse_name("web.virtual", false), virtual_lookup(local()));
     assert_eq!(parse_name("web.virtual.east", false), virtual_lookup(peer("east")));
     assert_eq!(parse_name("web.virtual.east.peer", false), virtual_lookup(peer("east")));

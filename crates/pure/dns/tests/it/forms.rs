@@ -209,6 +209,43 @@ fn connect_lookup_returns_proxies() {
     assert_eq!(fixture.query("web.connect.dc2.consul", A).status(), "NXDOMAIN");
 }
 
+#[test]
+fn virtual_lookup_has_no_address_for_another_port() {
+    let mut fixture = sample_catalog();
+    fixture.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
+    let ports = |other: &str| -> Vec<_> {
+        let port = |name: &str, default| model::catalog::ServicePort {
+            name: name.into(),
+            port: 8080,
+            default,
+        };
+        vec![port("http", true), port(other, false)]
+    };
+    let proxy = || Instance::new("n1", "10.0.0.1", "api-sidecar-proxy", "").proxy_for("api");
+    let mut local = proxy();
+    local.service.proxy.local_service_ports = ports("grpc");
+    let mut application = Instance::new("n1", "10.0.0.1", "api", "");
+    application.service.ports = ports("metrics");
+    let mut imported = proxy();
+    imported.service.meta.insert(model::mesh::port::PORTS_META.into(), "grpc,http".into());
+    fixture.register(&local);
+    fixture.register(&application);
+    fixture.import("east", "api-sidecar-proxy", &[imported]);
+    for (name, has_address) in [
+        ("api.virtual", true),
+        ("http.api.virtual", true),
+        ("unlisted.api.virtual", true),
+        ("GRPC.api.virtual", false),
+        ("metrics.api.virtual", false),
+        ("api.virtual.east", true),
+        ("grpc.api.virtual.east", false),
+    ] {
+        let reply = fixture.query(&format!("{name}.consul"), A);
+        let expected = if has_address { ("NOERROR", 1) } else { ("NXDOMAIN", 0) };
+        assert_eq!((reply.status().as_str(), reply.answers().len()), expected, "{name}");
+    }
+}
+
 /// Covers mesh/E-18.
 #[test]
 fn virtual_lookup_returns_virtual_ip() {
