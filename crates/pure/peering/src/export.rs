@@ -10,8 +10,11 @@ mod flatten;
 pub(crate) mod hidden;
 mod row;
 
+use std::collections::BTreeSet;
+
 pub use flatten::flatten_namespace;
 use model::catalog::SIDECAR_SUFFIX;
+use model::mesh::port::{self, PORTS_META};
 use model::tenancy::DEFAULT;
 use model::{CheckServiceNode, CheckStatus, NodeName, Protocol, ServiceKind, ServiceName, Str};
 use wire::common::EnterpriseMeta;
@@ -57,6 +60,8 @@ pub struct ProxyPlan<'a> {
     pub other_targets: &'a [ChainTarget],
     /// Best status of the instances behind the endpoints.
     pub target_health: CheckStatus,
+    /// The named ports that the endpoints announce if they are mesh gateways.
+    pub gateway_ports: &'a BTreeSet<Str>,
 }
 
 /// Builds the payload of the synthetic service `<service>-sidecar-proxy`, with one instance per
@@ -181,6 +186,16 @@ impl ProxyPlan<'_> {
             .collect()
     }
 
+    /// Returns the value of [`PORTS_META`]. The names are not sent as `Ports`, because Proconsul
+    /// 0.6 rejects a list whose default differs from the endpoint's `Port`.
+    fn port_names(&self, endpoint: &CheckServiceNode) -> Option<String> {
+        match endpoint.service.kind {
+            ServiceKind::MeshGateway => port::meta_value(self.gateway_ports),
+            ServiceKind::ConnectProxy => port::meta_value(&port::local_names(&endpoint.service)),
+            _ => None,
+        }
+    }
+
     fn build_instance(&self, index: u64, endpoint: &CheckServiceNode) -> WireInstance {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
@@ -197,6 +212,11 @@ impl ProxyPlan<'_> {
             kind: ServiceKind::ConnectProxy.to_string(),
             id: numbered(&proxy),
             service: proxy.clone(),
+            meta: self
+                .port_names(endpoint)
+                .map(|it| (PORTS_META.to_owned(), it))
+                .into_iter()
+                .collect(),
             proxy: Some(ConnectProxyConfig {
                 destination_service_name: bare.to_owned(),
                 destination_service_id: numbered(bare),

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use imbl::OrdMap;
-use model::{CheckServiceNode, CheckStatus, Protocol, ServiceName, Str, config_entry::Subset};
+use model::{
+    CheckServiceNode, CheckStatus, Protocol, ServiceName, Str, config_entry::Subset, mesh::port,
+};
 use state::{Key, Store, feed::InstanceGroup};
 
 use crate::encoded::EncodedService;
@@ -35,11 +37,14 @@ pub(crate) struct Contents {
     pub(crate) tally: Tally,
 }
 
-/// Instances, counted by their status and the name in their certificate.
+/// An instance's status, the name in its certificate, and its named ports in the mesh.
+type Class = (CheckStatus, ServiceName, BTreeSet<Str>);
+
+/// Instances, counted by their class.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
-    instances: OrdMap<Key, (CheckStatus, ServiceName)>,
-    counts: BTreeMap<(CheckStatus, ServiceName), usize>,
+    instances: OrdMap<Key, Class>,
+    counts: BTreeMap<Class, usize>,
 }
 
 impl View {
@@ -82,6 +87,7 @@ impl View {
                     protocol: protocol.as_str(),
                     other_targets: &[],
                     target_health: CheckStatus::Passing,
+                    gateway_ports: &BTreeSet::new(),
                 };
                 let id = proxy_name(name);
                 for (row, key) in rows {
@@ -115,8 +121,9 @@ impl Contents {
 impl Tally {
     pub(crate) fn summary(&self) -> Summary {
         Summary {
-            health: self.counts.keys().next().map_or(CheckStatus::Critical, |(best, _)| *best),
-            certificate_names: self.counts.keys().map(|(_, name)| name.clone()).collect(),
+            health: self.counts.keys().next().map_or(CheckStatus::Critical, |(best, ..)| *best),
+            certificate_names: self.counts.keys().map(|(_, name, _)| name.clone()).collect(),
+            ports: self.counts.keys().map(|(.., ports)| ports.clone()).collect(),
         }
     }
 
@@ -124,7 +131,8 @@ impl Tally {
         let old = match row {
             Some(row) => {
                 let status = best_status(slice::from_ref(row), subset);
-                let class = (status, certificate_name(row).clone());
+                let class =
+                    (status, certificate_name(row).clone(), port::local_names(&row.service));
                 *self.counts.entry(class.clone()).or_default() += 1;
                 self.instances.insert(key, class)
             }

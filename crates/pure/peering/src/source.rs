@@ -78,6 +78,12 @@ pub trait ExportSource {
     /// proxies are sent while the result is `None`.
     fn gateways(&self) -> Option<Vec<CheckServiceNode>>;
 
+    /// Returns `true` if a mesh gateway cannot select a named port. The link reads this with
+    /// [`Self::gateways`], whose rows need not show it.
+    fn has_older_gateway(&self) -> bool {
+        false
+    }
+
     /// Returns the data of the synthetic proxy of `service`, other than the mesh gateways.
     fn mesh_route(
         &self,
@@ -121,6 +127,8 @@ pub struct MeshRoute {
     pub direct_endpoints: Vec<CheckServiceNode>,
     /// Best status of the instances behind the endpoints. No endpoint is exported as healthier.
     pub target_health: CheckStatus,
+    /// The named ports that can be called through the mesh gateways, in lowercase.
+    pub gateway_ports: BTreeSet<Str>,
 }
 
 impl Default for MeshRoute {
@@ -130,6 +138,7 @@ impl Default for MeshRoute {
             other_targets: Vec::new(),
             direct_endpoints: Vec::new(),
             target_health: CheckStatus::Passing,
+            gateway_ports: BTreeSet::new(),
         }
     }
 }

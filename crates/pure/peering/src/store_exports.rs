@@ -14,7 +14,7 @@ use model::{
 };
 use state::{
     Key, Reader, Store,
-    exports::{Affected, has_mesh_gateway, is_mesh_service},
+    exports::{Affected, has_mesh_gateway, is_mesh_service, older_gateway},
     feed::InstanceGroup,
     query::PeeringGet,
 };
@@ -236,6 +236,10 @@ impl ExportSource for StoreExports<'_> {
         let gateways = reader.mesh_gateways(self.partition);
         let gateways = exported_gateways(&reader, self.partition, self.peer_name, gateways);
         Some(if self.is_hidden() { hidden::gateways(gateways, self.datacenter) } else { gateways })
+    }
+
+    fn has_older_gateway(&self) -> bool {
+        older_gateway(&Reader::new(&self.store), self.partition).is_some()
     }
 
     fn mesh_route(

@@ -10,11 +10,14 @@ use model::{
     CheckServiceNode, CheckStatus, Protocol, QualifiedName, ServiceKind, ServiceName, Str, Tenancy,
     catalog::selectors::InstanceFilter,
     config_entry::{Entries, Subset, Weight},
-    mesh::discovery_chain::{self, Chain, ChainNode, ChainResolver},
+    mesh::{
+        discovery_chain::{self, Chain, ChainNode, ChainResolver},
+        port,
+    },
 };
 use state::{
     Reader,
-    exports::{export_chain, terminating_gateways},
+    exports::{ListedPorts, export_chain, terminating_gateways},
 };
 
 use crate::{
@@ -52,6 +55,7 @@ pub(crate) struct Summary {
     /// The result of [`best_status`].
     pub(crate) health: CheckStatus,
     pub(crate) certificate_names: BTreeSet<ServiceName>,
+    pub(crate) ports: ListedPorts,
 }
 
 type Summarize<'a> = &'a dyn Fn(&QualifiedName, Members, &Subset) -> Summary;
@@ -115,14 +119,23 @@ impl Export<'_> {
     fn through_gateways(self, mut route: MeshRoute, summarize: Summarize<'_>) -> MeshRoute {
         route.target_health = CheckStatus::Critical;
         let Some(chain) = self.chain() else { return route };
+        let mut own_ports = None;
         for target in self.local_targets(&chain) {
             let instances = self.instances(&target_name(target), &target.subset, summarize);
             route.target_health = route.target_health.min(instances.health(&target.subset));
+            if target.subset == Subset::default() && target_name(target) == *self.service {
+                own_ports = Some(instances.sidecars.ports);
+            }
             // Names are case-insensitive in the catalog, but not in a certificate's URI.
             let mut names = instances.sidecars.certificate_names;
             names.insert(target.service.clone());
             route.other_targets.extend(names.iter().map(|name| identity(target, name)));
         }
+        // A call to a named port goes to the service itself, whatever the chain's targets are.
+        let ports = own_ports.unwrap_or_else(|| {
+            summarize(self.service, Members::Sidecars, &Subset::default()).ports
+        });
+        route.gateway_ports = ports.announce(self.reader, self.partition, self.service).names;
         route
     }
 
@@ -171,6 +184,7 @@ impl Export<'_> {
         Summary {
             health: best_status(&instances, subset),
             certificate_names: instances.iter().map(certificate_name).cloned().collect(),
+            ports: instances.iter().map(|it| port::local_names(&it.service)).collect(),
         }
     }
 }

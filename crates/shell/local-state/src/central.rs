@@ -3,7 +3,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use model::{NodeService, Str, agent::AgentService, mesh::central_config::merge_central_config};
+use model::{
+    NodeService, ServiceKind, Str,
+    agent::AgentService,
+    config_entry::Entries,
+    mesh::{caller_header, central_config::merge_central_config},
+};
 use tokio::time::sleep;
 
 use crate::{
@@ -35,6 +40,30 @@ impl Registry {
         merged.map_or_else(|| Arc::clone(&entry.row), Arc::new)
     }
 
+    /// Returns a sidecar with the `caller_header` of `proxy-defaults`. A server of 0.6.0 ignores
+    /// that key, and the agent notices this only for the settings in its query for the plan.
+    pub(crate) fn with_central_caller_header(&self, row: &Arc<NodeService>) -> Arc<NodeService> {
+        let mut row = Arc::clone(row);
+        if row.kind == ServiceKind::ConnectProxy
+            && (row.proxy.local_service_port != 0
+                || !row.proxy.local_service_socket_path.is_empty())
+            && self.has_central_caller_header(&row.partition)
+            && let Some(entries) = &self.central
+            && let Some(mut merged) = merge_central_config(entries, &row)
+            && let Some(value) = merged.proxy.config.remove(caller_header::KEY)
+        {
+            Arc::make_mut(&mut row).proxy.config.insert(caller_header::KEY.to_owned(), value);
+        }
+        row
+    }
+
+    fn has_central_caller_header(&self, partition: &str) -> bool {
+        let global = self.central.as_ref().and_then(|entries| entries.proxy_defaults(partition));
+        global
+            .and_then(|it| it.config.as_ref())
+            .is_some_and(|it| it.contains_key(caller_header::KEY))
+    }
+
     /// Returns the instance in the format of `/v1/agent/services`.
     pub(crate) fn to_agent_service(&self, entry: &ServiceEntry, datacenter: &Str) -> AgentService {
         AgentService::new(&self.effective_service(entry), datacenter)
@@ -63,7 +92,14 @@ pub(crate) async fn with_central_config<T>(
                 !shared.settings.central_config || state.proxy_partitions().is_subset(&partitions);
             is_complete.then(|| {
                 if state.central != entries {
+                    let has_header = |state: &Registry| {
+                        partitions.iter().any(|it| state.has_central_caller_header(it))
+                    };
+                    let had_header = has_header(state);
                     state.central = entries;
+                    if had_header || has_header(state) {
+                        state.proxy_watchers.clear();
+                    }
                     state.bump_version();
                     state.update_exposed_checks(&shared.settings);
                 }

@@ -1,10 +1,18 @@
 //! The desired catalog state of this node.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use model::{HealthCheck, Node, NodeService, agent::ScopedId};
+use model::{
+    HealthCheck, Node, NodeService, ServiceKind, agent::ScopedId, mesh::port::GATEWAY_META,
+};
 
-use crate::{registry::Registry, reserved::has_reserved_service_id};
+use crate::{
+    registry::{Registry, ServiceEntry},
+    reserved::has_reserved_service_id,
+};
 
 /// The rows that the catalog should hold for this node.
 #[derive(Clone, Debug)]
@@ -40,6 +48,18 @@ impl DesiredState {
 }
 
 impl Registry {
+    /// Returns the instance as the catalog should hold it. A gateway's mark is never persisted, so
+    /// an older agent that takes over the data directory removes it from the catalog.
+    pub(crate) fn catalog_row(&self, entry: &ServiceEntry) -> Arc<NodeService> {
+        let mut row = self.effective_service(entry);
+        if self.marks_gateways && row.kind == ServiceKind::MeshGateway {
+            let mut meta = BTreeMap::clone(&row.meta);
+            meta.insert(GATEWAY_META.into(), "true".into());
+            Arc::make_mut(&mut row).meta = meta.into();
+        }
+        row
+    }
+
     /// Returns the registry version and a snapshot of the desired rows.
     pub(crate) fn desired_state(&self, node: &Arc<Node>) -> (u64, DesiredState) {
         let check = |entry: &crate::registry::CheckEntry| DesiredCheck {
@@ -49,7 +69,7 @@ impl Registry {
         let services = self.services.values().filter(|entry| !has_reserved_service_id(&entry.row));
         let desired = DesiredState {
             node: Arc::clone(node),
-            services: services.map(|entry| self.effective_service(entry)).collect(),
+            services: services.map(|entry| self.catalog_row(entry)).collect(),
             checks: self
                 .checks
                 .values()

@@ -44,7 +44,7 @@ pub(crate) fn take_commands(state: &mut Registry, node: &Arc<Node>) -> Option<Ve
         if has_catalog_tags || has_server_id(&entry.row, &node.partition) {
             return None;
         }
-        desired.services.push(state.effective_service(entry));
+        desired.services.push(state.catalog_row(entry));
         // Write the instance's checks too. If the catalog has lost the instance, writing it alone
         // would register it again without any checks.
         checks.extend(state.by_service.get(&id).into_iter().flatten().cloned());

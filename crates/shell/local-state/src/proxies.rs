@@ -79,7 +79,7 @@ impl ProxyRegistry for LocalProxies {
 
     fn watch_proxy(&self, id: &ScopedId) -> Option<ProxyRegistration> {
         self.shared.with_registry(|state| {
-            let service = Arc::clone(state.proxy(id)?);
+            let service = state.with_central_caller_header(state.proxy(id)?);
             let exposed = state.exposed.values().filter(|exposure| exposure.proxy == *id);
             let exposed_checks = exposed.map(|exposure| exposure.path.clone()).collect();
             let changed = state.proxy_watchers.entry(id.clone()).or_default().subscribe();

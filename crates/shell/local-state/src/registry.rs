@@ -104,6 +104,8 @@ pub(crate) struct Registry {
     pub(crate) node_name: NodeName,
     /// The value of `discard_check_output`. The log still shows the output when a status changes.
     pub(crate) discards_output: bool,
+    /// The value of [`crate::Settings::marks_gateways`].
+    pub(crate) marks_gateways: bool,
     pub(crate) services: BTreeMap<ScopedId, ServiceEntry>,
     pub(crate) checks: BTreeMap<ScopedId, CheckEntry>,
     pub(crate) service_ids: IdIndex,
@@ -152,6 +154,7 @@ impl Registry {
         Self {
             node_name,
             discards_output: false,
+            marks_gateways: false,
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
             service_ids: IdIndex::default(),

@@ -24,6 +24,9 @@ pub struct Settings {
     pub expose_ports: Option<RangeInclusive<u16>>,
     /// Enables merging of central config entries into proxies.
     pub central_config: bool,
+    /// Marks the catalog rows of mesh gateways as able to select named ports. For a server, the
+    /// apply version shows that.
+    pub marks_gateways: bool,
 }
 
 /// Origin of a registration. Determines which script setting applies and whether the definition is

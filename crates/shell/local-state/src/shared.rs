@@ -73,6 +73,7 @@ impl Shared {
     pub(crate) fn new(settings: Settings) -> Self {
         let mut state = Registry::new(settings.node.node.clone());
         state.discards_output = settings.checks.discards_output;
+        state.marks_gateways = settings.marks_gateways;
         let load = |data_dir| tenancies::load(data_dir, &settings.node.partition);
         let tenancies = settings.data_dir.as_deref().map(load).unwrap_or_default();
         Self {

@@ -41,6 +41,7 @@ pub(crate) fn settings() -> Settings {
         sidecar_ports: Some(21_000..=21_255),
         expose_ports: Some(21_500..=21_755),
         central_config: true,
+        marks_gateways: false,
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use model::Str;
 use model::catalog::validate_meta;
+use model::mesh::port::PORTS_META;
 use wire::common::{EnterpriseMeta, Locality};
 use wire::service::{LegacyPort, Node, NodeService, ServiceAddress, ServicePort, Weights};
 
@@ -30,12 +31,15 @@ pub(super) fn node(node: &model::Node) -> Node {
 /// not exported.
 pub(super) fn service(service: &model::NodeService) -> NodeService {
     let id = service.effective_id();
+    // Importers take this key for the exporter's own statement.
+    let mut meta = exportable_meta(&service.meta);
+    meta.remove(PORTS_META);
     NodeService {
         kind: service.kind.to_string(),
         id: id.to_string(),
         service: service.service.to_string(),
         tags: service.tags.iter().map(ToString::to_string).collect(),
-        meta: exportable_meta(&service.meta),
+        meta,
         ports: service.ports.iter().map(to_wire_port).collect(),
         legacy_ports: service.ports.iter().map(to_legacy_port).collect(),
         enable_tag_override: service.enable_tag_override,

@@ -9,6 +9,8 @@ use wire::Message;
 
 use super::*;
 
+static NO_PORTS: BTreeSet<Str> = BTreeSet::new();
+
 fn node(name: &str) -> Node {
     Node {
         id: "".into(),
@@ -186,7 +188,15 @@ fn proxy_plan<'a>(
     other_targets: &'a [ChainTarget],
 ) -> ProxyPlan<'a> {
     let target_health = CheckStatus::Passing;
-    ProxyPlan { service, identity, peer_name: "cluster-02", protocol, other_targets, target_health }
+    ProxyPlan {
+        service,
+        identity,
+        peer_name: "cluster-02",
+        protocol,
+        other_targets,
+        target_health,
+        gateway_ports: &NO_PORTS,
+    }
 }
 
 /// Covers `peering/T-27` in `tests/inventory/peering.md`.

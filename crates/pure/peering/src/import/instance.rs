@@ -9,7 +9,7 @@ use model::catalog::{
     validate_ports,
 };
 use model::free_form::RESERVED_KEY;
-use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str};
+use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, ServiceKind, Str};
 use state::MAX_IMPORT_BYTES;
 use wire::Message;
 use wire::fields::fields;
@@ -131,6 +131,10 @@ impl InstanceReader<'_> {
                 port,
                 default,
             }));
+        }
+        // A proxy's list would name the application's ports, while `Port` is the one to dial.
+        if row.kind == ServiceKind::ConnectProxy && row.port != 0 {
+            ports.clear();
         }
         for pb::ServicePort { name, port, default } in ports {
             let port = self.convert_port(port, "Service.Ports.Port")?;

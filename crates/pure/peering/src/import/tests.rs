@@ -394,6 +394,18 @@ fn invalid_named_ports_are_rejected() {
 }
 
 #[test]
+fn applications_ports_on_a_proxy_are_ignored() {
+    let mut sent = entry("n", "w");
+    let ports = vec![wire::service::ServicePort { name: "http".into(), port: 80, default: true }];
+    let kind = "connect-proxy".to_owned();
+    sent.service = sent.service.map(|it| WireService { kind, port: 20_000, ports, ..it });
+    let imported = import_entries(vec![sent]).unwrap();
+    let service = &imported.instances[0].service;
+    assert_eq!((service.port, service.ports.len()), (20_000, 0));
+    assert_eq!(model::mesh::port::listed(service, true).count(), 0);
+}
+
+#[test]
 fn named_ports_are_imported_from_consul_and_from_earlier_releases() {
     use wire::service::{LegacyPort, ServicePort};
 

@@ -76,6 +76,7 @@ pub(super) struct Exporter {
     gateways_are_stale: bool,
     proxies_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
+    has_older_gateway: bool,
     /// Digest of the last payload sent for each resource. A value of `None` means that the peer's
     /// copy is unknown, for example after a NACK, so an identical payload may be sent again.
     sent: DigestSet<ResourceKey>,
@@ -398,6 +399,9 @@ impl Exporter {
             let old = std::mem::replace(&mut self.gateways, source.gateways());
             let both = old.as_deref().zip(self.gateways.as_deref());
             self.proxies_are_stale |= !both.is_some_and(|(old, new)| is_same_export(old, new));
+            let had_older =
+                std::mem::replace(&mut self.has_older_gateway, source.has_older_gateway());
+            self.proxies_are_stale |= had_older != self.has_older_gateway;
         }
         if std::mem::take(&mut self.proxies_are_stale) {
             for name in self.list.names().iter().filter(|name| source.is_proxied(name)) {

@@ -7,6 +7,7 @@ mod ending;
 mod flow;
 mod inquiries;
 mod lists;
+mod named_ports;
 mod namespaces;
 mod odd_members;
 mod oversized;

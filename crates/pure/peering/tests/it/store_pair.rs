@@ -53,8 +53,11 @@ impl Cluster {
     pub(crate) fn export(&mut self, names: &[&str]) {
         let service = |name| json!({"Name": name, "Consumers": [{"Peer": "east"}]});
         let services: Value = names.iter().map(service).collect();
-        let entry = json!({"Kind": "exported-services", "Services": services});
-        let mut entry = ConfigEntry::decode(&entry).unwrap();
+        self.write(&json!({"Kind": "exported-services", "Services": services}));
+    }
+
+    pub(crate) fn write(&mut self, entry: &Value) {
+        let mut entry = ConfigEntry::decode(entry).unwrap();
         let tenancy = Tenancy::default();
         entry.set_tenancy(&tenancy);
         entry.normalize().unwrap();

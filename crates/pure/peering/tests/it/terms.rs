@@ -16,7 +16,7 @@ const MARKER: &str = "secret";
 /// A port that no text contains, and that is therefore checked separately.
 const PORT: u16 = 4_242;
 
-fn set_terms(cluster: &mut Cluster, change: impl FnOnce(&mut PeeringTerms)) {
+pub(crate) fn set_terms(cluster: &mut Cluster, change: impl FnOnce(&mut PeeringTerms)) {
     let mut terms = PeeringTerms::new("default".into(), "east".into());
     change(&mut terms);
     let command = Command::PeeringTermsPut { terms, cas: None };

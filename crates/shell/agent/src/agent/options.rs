@@ -175,6 +175,7 @@ pub(super) fn local_settings(
         sidecar_ports: config.ports.sidecar.clone(),
         expose_ports: config.ports.expose.clone(),
         central_config: config.central_service_config,
+        marks_gateways: !config.server,
     }
 }
 

@@ -97,6 +97,25 @@ async fn syncs_sidecar_with_current_alias_status() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn client_agent_marks_only_the_catalog_rows_of_mesh_gateways() {
+    let fixture = Fixture::start(TestCatalog::default());
+    let marked = || -> Vec<String> {
+        let rows = fixture.catalog.node_rows("alpha-node").services;
+        let rows = rows.iter().filter(|row| row.meta.contains_key(model::mesh::port::GATEWAY_META));
+        rows.map(|row| row.id.to_string()).collect()
+    };
+    for (marks_gateways, port, expected) in [(true, 1, vec!["edge"]), (false, 2, vec![])] {
+        fixture.local.shared.with_registry(|state| state.marks_gateways = marks_gateways);
+        fixture.register(web_definition()).await;
+        fixture.register(json!({"Kind": "mesh-gateway", "Name": "edge", "Port": port})).await;
+        assert!(fixture.flush(5).await);
+        assert_eq!(marked(), expected);
+        assert!(fixture.local.service(DEFAULT, "edge").unwrap().meta.is_empty());
+    }
+    fixture.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn merges_central_config_into_proxies() {
     let fixture = Fixture::start(TestCatalog::default());
     let set_config = |value: &str| {

@@ -125,6 +125,7 @@ impl Exporter {
             protocol: route.protocol.as_str(),
             other_targets: &route.other_targets,
             target_health: route.target_health,
+            gateway_ports: &route.gateway_ports,
         };
         let endpoints = if gateways.is_empty() { &route.direct_endpoints[..] } else { gateways };
         let mut message = proxy_payload(&plan, endpoints);
