@@ -54,6 +54,7 @@ mod client_hello;
 pub mod external_ca;
 mod gateway_leaf;
 mod leaf_csr;
+mod named_port;
 mod service_leaf;
 mod service_tls;
 
@@ -95,6 +96,7 @@ pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server_leaf};
 pub use leaf_csr::LeafCsr;
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
+pub use named_port::{is_unknown_port, require_port, selected_port};
 pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
 pub use operator_check::{Defect, Requirements, issue_command};
 pub use pinned::{PinError, PinVerifier};

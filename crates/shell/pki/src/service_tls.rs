@@ -6,6 +6,7 @@ use model::{
     Secret, Str,
     config_entry::MeshDirectionalTls,
     connect::{ServiceId, SpiffeId},
+    mesh::port::{ALPN_PREFIX, protocol_name},
     peering::TrustBundle,
     tenancy::DEFAULT,
 };
@@ -50,6 +51,9 @@ pub struct TlsOptions {
     pub parameters: MeshDirectionalTls,
     /// Application protocols, in order of preference.
     pub alpn: &'static [&'static [u8]],
+    /// The named port that a client selects or a server serves, in lowercase. It replaces `alpn`.
+    /// A client must call [`require_port`](crate::require_port) after the handshake.
+    pub port: Option<Str>,
     /// Makes a server accept the local cluster's mesh gateways as clients. A peer's gateway is
     /// never accepted.
     pub accepts_local_gateway: bool,
@@ -74,7 +78,10 @@ impl TlsOptions {
     }
 
     fn alpn_protocols(&self) -> Vec<Vec<u8>> {
-        self.alpn.iter().map(|name| name.to_vec()).collect()
+        match &self.port {
+            Some(port) => vec![protocol_name(port).into_bytes()],
+            None => self.alpn.iter().map(|name| name.to_vec()).collect(),
+        }
     }
 }
 
@@ -227,6 +234,9 @@ impl ServiceIdentity {
             ))));
         config.resumption = Resumption::disabled();
         config.alpn_protocols = options.alpn_protocols();
+        if options.port.is_some() {
+            config.alpn_protocols.push(ALPN_PREFIX.as_bytes().to_vec());
+        }
         Ok(Arc::new(config))
     }
 }
