@@ -28,9 +28,9 @@ pub(super) async fn host_info(call: Call) -> Result<Reply, HttpError> {
     call.json(&collect_host_info())
 }
 
-/// `GET /v1/agent/version`
+/// `GET /v1/agent/version?details`
 pub(super) async fn version(call: Call) -> Result<Reply, HttpError> {
-    call.json(&Version::new(COMPATIBLE_VERSION))
+    call.json(&Version::new(COMPATIBLE_VERSION, call.flag_param("details")?))
 }
 
 /// `PUT /v1/agent/maintenance?enable=…&reason=…`

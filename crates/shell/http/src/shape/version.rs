@@ -14,11 +14,15 @@ pub(crate) struct Version {
     human_version: &'static str,
     #[serde(rename = "FIPS")]
     fips: &'static str,
+    /// Proconsul's own release, only with `?details`.
+    #[serde(rename = "Product", skip_serializing_if = "Option::is_none")]
+    product: Option<&'static str>,
 }
 
 impl Version {
-    pub(crate) fn new(version: &'static str) -> Self {
+    pub(crate) fn new(version: &'static str, has_details: bool) -> Self {
         let Build { revision, date } = Build::current();
-        Self { sha: revision, build_date: date, human_version: version, fips: "" }
+        let product = has_details.then_some(concat!("Proconsul ", env!("CARGO_PKG_VERSION")));
+        Self { sha: revision, build_date: date, human_version: version, fips: "", product }
     }
 }
