@@ -148,6 +148,65 @@ fn removal_deletes_a_token_created_without_operator_read(server: &Host, client: 
 }
 
 #[test]
+fn installs_named_ports_and_changes_them_only_as_asked() {
+    hosts::test(|network| {
+        let [east, west] = network.hosts(["east", "west"]);
+        east.init("-service api");
+        west.init("-service web");
+        east.serve(9001);
+        let api = |flags: &str| format!("consul connect install api {flags}");
+        let web = |flags: &str| format!("consul connect install web {flags}");
+        let rejects = |host: &Host, line: String, expected: &[&str]| {
+            let before = host.ok("consul connect list");
+            let error = host.fails(&line);
+            assert_contains(&error, expected);
+            assert_eq!(error.trim_end().lines().count(), 1, "{error}");
+            assert_eq!(host.ok("consul connect list"), before);
+        };
+        let covered = "cover all its ports: grpc, http";
+        let ports = "-port http=9001 -port grpc=9002";
+        let started = east.start(&api(ports)).wait_ready().stdout;
+        assert_contains(&started, &[covered, "Start the application on 127.0.0.1:9002"]);
+        east.serve(9002);
+        assert_contains(&east.ok("consul connect list"), &[ports]);
+        rejects(&east, api("-port http=9001 -port 9002"), &["no name", "http=9001, 9002"]);
+        rejects(&east, api("-port a=9001 -port A=9002"), &["repeated", "a=9001, a=9002"]);
+        rejects(&east, api("-port 9001"), &["http=9001 grpc=9002", "-replace"]);
+        rejects(&east, api("-caller-header"), &["-protocol http"]);
+
+        let generated = east.run("consul peering generate-token -name west -export api -allow web");
+        assert_contains(&generated.stderr, &[covered]);
+        let exported = east.run("consul services export -name api -consumer-peers west");
+        assert_contains(&exported.stderr, &[covered]);
+        west.write("token", &generated.stdout);
+        west.ok("consul peering establish -name east -peering-token @token");
+        let upstreams = "-upstream peer:east/api:9100 -upstream peer:east/api:9101:grpc";
+        west.start(&web(upstreams)).wait_ready();
+        let call = |port: u16| format!("curl -sS -m 2 http://127.0.0.1:{port}/; echo exit $?");
+        wait_for_call(&west, 9100);
+        west.eventually(&call(9101), "ok from port 9002");
+        let listed = "ports of peer:east/api: grpc, http";
+        rejects(&west, web("-upstream peer:east/api:9102:admin"), &["unknown", listed]);
+        rejects(&west, web("-upstream peer:east/api:9102:a_b"), &["invalid", listed]);
+        let twice = "-upstream peer:east/api:9102:http -upstream peer:east/api:9103:http";
+        rejects(&west, web(twice), &["repeated", listed]);
+        let proxy = "consul connect proxy -service web -upstream api:9102:grpc";
+        rejects(&west, proxy.to_owned(), &["consul connect run"]);
+
+        assert_contains(&east.ok(&api("-protocol http -caller-header")), &["gRPC can fail"]);
+        rejects(&east, api("-protocol tcp -replace"), &["-caller-header=false"]);
+        let plain = api("-port http=9001 -caller-header=false -replace");
+        assert_contains(&east.ok(&plain), &["api (port http=9001)", "send their own"]);
+        wait_for_call(&west, 9100);
+        // The removed port fails its calls, but not a repetition of the caller's command.
+        west.eventually(&format!("{} 2>&1", web(upstreams)), "cannot call peer:east/api:grpc");
+        assert!(!west.ok(&call(9101)).contains("ok from port"));
+        west.ok(&web("-remove-upstream peer:east/api:grpc"));
+        assert!(west.ok("consul connect list").trim_end().ends_with("peer:east/api:9100"));
+    });
+}
+
+#[test]
 fn works_on_an_agent_that_was_configured_by_hand() {
     hosts::test(|network| {
         let acl = r#"acl { enabled = true, default_policy = "deny" }"#;

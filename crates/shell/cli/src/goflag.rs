@@ -19,6 +19,7 @@ mod target;
 mod tests;
 
 use target::Target;
+pub(crate) use target::parse_uint;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,6 +166,16 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::List(target), name, "value", doc);
     }
 
+    /// Binds a flag that takes one value, or is repeated as `NAME=VALUE`. `target` gets all values.
+    pub(crate) fn one_or_named(
+        &mut self,
+        target: &'a mut Vec<String>,
+        name: &'static str,
+        doc: &'static str,
+    ) {
+        self.bind(Target::OneOrNamed(target), name, "value", doc);
+    }
+
     fn bind(
         &mut self,
         target: Target<'a>,
@@ -216,6 +227,7 @@ impl<'a> FlagSet<'a> {
                 // Wrappers give the address or the token a default, which a later flag overrides.
                 _ if flag.doc.section != Section::Command => continue,
                 Target::List(_) => continue,
+                Target::OneOrNamed(_) if value.contains('=') => continue,
                 Target::Pairs(_) => value.split('=').next().map(str::to_owned),
                 _ => None,
             };

@@ -8,6 +8,7 @@ mod expose;
 mod gateway;
 mod host_gateway;
 pub(super) mod lookup;
+pub(super) mod named_ports;
 mod proxy;
 mod readiness;
 mod redirect_traffic;

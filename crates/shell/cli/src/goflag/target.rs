@@ -21,6 +21,7 @@ pub(super) enum Target<'a> {
     DurationWithDays(&'a mut Option<GoDuration>),
     Pairs(&'a mut BTreeMap<String, String>),
     List(&'a mut Vec<String>),
+    OneOrNamed(&'a mut Vec<String>),
 }
 
 const PARSE_ERROR: &str = "parse error";
@@ -65,7 +66,7 @@ impl Target<'_> {
                     .ok_or_else(|| format!("Missing \"=\" value in argument: {arg}"))?;
                 target.insert(key.to_owned(), value.to_owned());
             }
-            Self::List(target) => target.push(arg.to_owned()),
+            Self::List(target) | Self::OneOrNamed(target) => target.push(arg.to_owned()),
         }
         Ok(())
     }
@@ -75,7 +76,7 @@ fn parse_duration(arg: &str) -> Result<GoDuration, &'static str> {
     arg.parse().map_err(|_| PARSE_ERROR)
 }
 
-fn parse_uint(arg: &str) -> Result<u64, &'static str> {
+pub(crate) fn parse_uint(arg: &str) -> Result<u64, &'static str> {
     let (radix, digits) = match arg.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &arg[2..]),
         [b'0', b'b' | b'B', ..] => (2, &arg[2..]),

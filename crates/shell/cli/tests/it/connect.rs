@@ -39,6 +39,20 @@ fn ca_set_config_accepts_hcl_and_json() {
     assert_eq!(run.consul(&[&set_config[..], &["none"]].concat()), failure(1, text));
 }
 
+#[test]
+fn named_ports_and_the_caller_header_change_nothing_at_an_older_agent() {
+    for flags in ["-port=http=1", "-upstream=db:1:admin", "-caller-header"] {
+        for command in ["run", "install"] {
+            let version = MockResponse::get("/v1/agent/version", json!({"HumanVersion": "1.22.0"}));
+            let server = MockServer::start(vec![version]);
+            let outcome = CliRunner::against(&server).consul(&["connect", command, "api", flags]);
+            assert_eq!(outcome.exit, 1);
+            assert!(outcome.stderr.contains("needs an agent of Proconsul 0.7"), "{outcome:?}");
+            assert_eq!(server.request_lines().len(), 1, "{command} {flags}");
+        }
+    }
+}
+
 fn ca_config_response(config: &Value) -> MockResponse {
     let response =
         json!({ "Provider": "consul", "Config": config, "State": null, "ModifyIndex": 9 });

@@ -105,13 +105,14 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "connect run",
         "CM",
-        "port address check-path no-check protocol upstream replace log-level dry-run format",
+        "port address check-path no-check protocol upstream replace log-level dry-run format \
+         caller-header",
     ),
     (
         "connect install",
         "CM",
         "port address check-path protocol upstream remove-upstream join-token foreground replace \
-         no-check log-level dry-run format",
+         no-check caller-header log-level dry-run format",
     ),
     ("connect reload", "", "pid"),
     ("connect list", "", "foreground format"),
@@ -264,7 +265,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "ca key server client node cli days dc domain additional-dnsname additional-ipaddress",
     ),
     // `troubleshoot call` and `troubleshoot proxies` exist only in Proconsul.
-    ("troubleshoot call", "CM", "peer node dns path format"),
+    ("troubleshoot call", "CM", "peer node dns path port format"),
     ("troubleshoot changes", "CSM", "since kind service peer node limit format"),
     ("troubleshoot proxies", "CSM", "service format"),
     ("troubleshoot traffic", "CSM", "service source destination peer failing format"),

@@ -18,7 +18,7 @@ use mesh::builtin::{API_GATEWAY, INGRESS_GATEWAY};
 use model::{FullName, Tenancy};
 use proxy_session::{ProxySource, Registration, SessionError, Supervisor, Transport, Worker};
 
-use self::from_flags::{FlagConfig, parse_upstream};
+use self::from_flags::{FlagConfig, parse_own_upstream};
 use self::serving::Serving;
 
 use super::gateway::{GatewayFlags, GatewayKind, GatewayName};
@@ -324,7 +324,7 @@ impl Proxy {
         if !self.listen.is_empty() && self.service_address.is_empty() {
             return Err(Failure::new("-service-addr must be given with -listen"));
         }
-        let upstreams = self.upstreams.iter().map(|input| parse_upstream(input, &tenancy));
+        let upstreams = self.upstreams.iter().map(|input| parse_own_upstream(input, &tenancy));
         Ok(FlagConfig {
             service: self.service.clone(),
             listen: from_flags::parse_optional_address(&self.listen, "0.0.0.0")

@@ -59,7 +59,7 @@ pub(super) async fn wait_until_configured(client: &Client, id: &str) -> Result<(
 }
 
 /// Waits until no check of the instances `ids` is critical, and then returns `None`. At the
-/// timeout, returns a check that is still critical.
+/// timeout, returns a check that is still critical, of the first such instance in `ids`.
 pub(super) async fn critical_check(
     client: &Client,
     ids: &[&str],
@@ -68,8 +68,10 @@ pub(super) async fn critical_check(
     let deadline = Instant::now() + timeout;
     loop {
         let checks = client.get("/v1/agent/checks").fetch::<BTreeMap<String, Check>>().await;
-        let mut checks = checks.context("Error reading the health checks")?.into_values();
-        let critical = checks.find(|it| ids.contains(&&*it.service_id) && it.status == "critical");
+        let checks = checks.context("Error reading the health checks")?.into_values();
+        let critical = checks
+            .filter(|it| ids.contains(&&*it.service_id) && it.status == "critical")
+            .min_by_key(|it| ids.iter().position(|id| *id == it.service_id));
         if critical.is_none() || Instant::now() >= deadline {
             return Ok(critical);
         }

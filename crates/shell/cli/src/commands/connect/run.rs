@@ -1,6 +1,7 @@
 //! `consul connect run`: obtains a service's token, registers the service, and runs its sidecar.
 //! `connect install` and `uninstall` share its steps.
 
+mod application_ports;
 mod diagnosis;
 mod flags;
 mod foreground;
@@ -9,8 +10,10 @@ mod list;
 mod local_node;
 mod protocol;
 mod registration;
+mod settings;
 mod token;
 mod uninstall;
+mod upstream;
 
 use model::join::split_service;
 
@@ -20,7 +23,6 @@ pub(crate) use self::uninstall::{Uninstall, warn_of_kept_token};
 
 use self::flags::{ServiceFlags, service_argument};
 use self::foreground::Foreground;
-use self::protocol::ProtocolChange;
 use self::token::ServiceToken;
 use super::readiness;
 use crate::goflag::FlagSet;
@@ -45,6 +47,9 @@ impl Subcommand for Run {
             "$ consul connect run api -port 9001",
             "For an application that calls api in the peer east, at 127.0.0.1:9100:",
             "$ consul connect run web -upstream peer:east/api:9100",
+            "For an application with two ports, and a caller of the second:",
+            "$ consul connect run api -port http=9001 -port grpc=9002",
+            "$ consul connect run web -upstream api:9101:grpc",
             "The sidecar uses the service's token: the one in -token-file, or the one that `consul \
              cluster join` saved. A token with acl:write is used only to create the service's \
              token.",
@@ -64,7 +69,7 @@ impl Subcommand for Run {
         let service = service_argument(&mut flags.http, call, USAGE)?;
         let name = split_service(&service).1;
         let mut outcome = flags.output.start()?;
-        let change = flags.change()?;
+        let change = Box::pin(flags.supported_change(call)).await?;
         outcome.field("Service", &*service);
         Box::pin(call.client(&flags.http)?.require_agent_partition()).await.context("Error")?;
 
@@ -73,15 +78,10 @@ impl Subcommand for Run {
         let client = call.client(&token.flags)?;
         let is_running = readiness::is_running(&client, &registration::sidecar_id(name)).await;
         let replace = flags.replace;
-        let protocol = match &flags.protocol {
-            Some(protocol) => Some(ProtocolChange::plan(&client, name, protocol, replace).await?),
-            None => None,
-        };
-        let request = registration::Request { name, change, merges: false, replace, is_running };
+        let protocol = flags.protocol.as_deref();
+        let request =
+            registration::Request { name, change, protocol, merges: false, replace, is_running };
         let ports = Box::pin(request.apply(&client, &mut outcome)).await?;
-        if let Some(protocol) = protocol {
-            protocol.apply(&client, &mut outcome).await?;
-        }
         if outcome.step(!is_running, format!("Run the sidecar of {name}")) {
             let install =
                 has_packaged_units().then(|| format!("sudo consul connect install {service}"));

@@ -14,6 +14,7 @@ use super::require_flag;
 use super::token_source::PeeringTokenInput;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{ApiErrorKind, Client};
+use crate::commands::connect::named_ports;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::outcome::Outcome;
@@ -242,7 +243,10 @@ impl Subcommand for Establish {
         let mut report =
             Report::text(format!("Successfully established peering connection with {name}"));
         if !self.exports.is_empty() {
-            report = report.notice(describe(response.json().context(&context)?));
+            let mut access: AccessReport = response.json().context(&context)?;
+            let ports = named_ports::export_findings(&client, partition, &self.exports);
+            access.findings.extend(ports.await);
+            report = report.notice(describe(access));
         }
         Ok(report.warnings(response.warnings()))
     }

@@ -13,6 +13,7 @@ use troubleshoot::report::Code;
 use super::{Format, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{ApiErrorKind, ClientError};
+use crate::commands::connect::named_ports;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::outcome::Outcome;
@@ -158,7 +159,8 @@ impl Subcommand for GenerateToken {
             for warning in response.warnings() {
                 call.print_stderr(&format!("Warning: {warning}"));
             }
-            let access = response.json().context(&context)?;
+            let mut access: AccessReport = response.json().context(&context)?;
+            access.findings.extend(named_ports::export_findings(&client, "", &self.exports).await);
             // The token exists by now, so an error must not withhold it.
             let partition = client.partition().await.unwrap_or_else(|_| "PARTITION".to_owned());
             let is_json = matches!(format, Format::Json);

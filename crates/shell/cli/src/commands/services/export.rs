@@ -1,6 +1,6 @@
 //! `consul services export`.
 
-use model::config_entry::Consumer;
+use model::{FullName, config_entry::Consumer};
 use serde_json::{Map, Value, json};
 use syntax::strconv::quote;
 
@@ -9,6 +9,7 @@ use crate::{
         ApiErrorKind, Client, ClientError, flag_or_env,
         flags::{ClientFlags, FlagGroups},
     },
+    commands::connect::named_ports,
     commands::preview::{self, PreviewError, PreviewFlags, Previewer},
     goflag::FlagSet,
     help::HelpPage,
@@ -78,7 +79,13 @@ impl Subcommand for Export {
             let partition = partition.to_owned();
             result = self.write(&client, &previewer, &partition, &namespace, &consumers).await?;
         }
-        let report = result.context(WRITE_CONTEXT)?;
+        let mut report = result.context(WRITE_CONTEXT)?;
+        let ports = named_ports::fetch(&client, FullName::in_namespace(&namespace, &self.name));
+        if !previewer.is_dry_run()
+            && let Some(text) = ports.await.and_then(|it| named_ports::coverage(&self.name, &it))
+        {
+            report = report.notice(format!("Note: {text}"));
+        }
         Ok(report.warnings(self.name.contains('/').then_some(LITERAL_NAME).into_iter()))
     }
 }

@@ -50,7 +50,11 @@ impl Subcommand for Register {
             "address",
             "Address of the service. Default: the node's address.",
         );
-        set.int(&mut self.port, "port", "Port that the service listens on.");
+        set.int(
+            &mut self.port,
+            "port",
+            "Port that the service listens on. For named ports, use a file with `ports`.",
+        );
         set.string(
             &mut self.socket,
             "socket",

@@ -28,6 +28,11 @@ pub(crate) enum AddressError {
          peer:east/db:9191"
     )]
     Upstream(String),
+    #[error(
+        "upstream {0:?} names a port, which needs a registered sidecar; use `consul connect run`, \
+         or destination_port in a service definition"
+    )]
+    NamedPort(String),
     #[error("{0}, and then :PORT")]
     Name(#[from] InvalidFullName),
 }
@@ -102,6 +107,24 @@ pub(crate) fn parse_upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamS
     })
 }
 
+/// Splits `UPSTREAM:PORTNAME`, if it starts with an upstream.
+pub(crate) fn split_port_name(input: &str) -> Option<(&str, &str)> {
+    let (upstream, name) = input.rsplit_once(':')?;
+    let is_split = !name.is_empty() && parse_upstream(upstream, &Tenancy::default()).is_ok();
+    is_split.then_some((upstream, name))
+}
+
+/// Like [`parse_upstream`], but explains that a proxy without a registration has no named ports.
+pub(super) fn parse_own_upstream(
+    input: &str,
+    tenancy: &Tenancy,
+) -> Result<UpstreamSpec, AddressError> {
+    parse_upstream(input, tenancy).map_err(|error| match split_port_name(input) {
+        Some(_) => AddressError::NamedPort(input.to_owned()),
+        None => error,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,6 +153,16 @@ mod tests {
         for invalid in ["db", ":9191", "db:x", "peer:/db:1", "peer:e/p/n/db:1", "n/q.query:1"] {
             assert!(text(invalid).is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn port_name_is_explained_and_an_address_is_not_taken_for_one() {
+        let parse = |input| parse_own_upstream(input, &Tenancy::default());
+        for input in ["db:9191:admin", "peer:east/db:[::1]:9191:admin"] {
+            assert_eq!(parse(input).err(), Some(AddressError::NamedPort(input.to_owned())));
+        }
+        assert_eq!(parse("db:0:9191").unwrap().listen.to_string(), "0:9191");
+        assert_eq!(parse("db:1:9191").unwrap().listen.to_string(), "1:9191");
     }
 
     #[test]

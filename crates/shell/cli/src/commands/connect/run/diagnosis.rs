@@ -11,7 +11,9 @@ use troubleshoot::call::CallReport;
 use troubleshoot::commands::{Command, tenancy_flag, tenancy_flags};
 use troubleshoot::report::{Code, Finding, Status};
 
-use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
+use super::registration::{node_without_port, sidecar_id};
+use super::settings::Ports;
+use super::upstream::Upstream;
 use crate::client::Client;
 use crate::commands::connect::readiness;
 use crate::outcome::Outcome;
@@ -31,10 +33,9 @@ pub(super) async fn diagnose(
     readiness::wait_until_configured(client, &id).await?;
     let [partition, namespace] = registered_tenancy(client, name).await?;
     let source = FullName { peer: "", partition: &partition, namespace: &namespace, name };
-    let port = ports.application;
     let critical = readiness::critical_check(client, &[name, &id], CONVERGENCE_TIMEOUT).await?;
     outcome.finding(match critical {
-        None if port == 0 => {
+        None if !ports.accepts_calls() => {
             let summary = format!("the sidecar of {name} is healthy; without -port, it only calls");
             Finding::new(Code::Application, summary)
         }
@@ -48,8 +49,9 @@ pub(super) async fn diagnose(
             let mut finding =
                 Finding::new(Code::ApplicationDown, summary).with_status(Status::Warning);
             finding.evidence.extend(check.output.lines().take(1).map(str::to_owned));
-            if check.name == format!("{name} listening") {
-                finding = finding.fix(format!("Start the application on {}.", ports.target()));
+            let mut numbers = ports.application.numbers().into_iter();
+            if let Some(port) = numbers.find(|port| check.name == ports.check_name(name, *port)) {
+                finding = finding.fix(format!("Start the application on {}.", ports.target(port)));
             }
             finding
         }
@@ -66,9 +68,15 @@ pub(super) async fn diagnose(
     }
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     let mut reported = Vec::new();
-    let mut failing = Vec::new();
-    for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {
-        if upstream.is_service() {
+    let mut failing: Vec<&Upstream> = Vec::new();
+    // A trace without a port reports the worst of all the ports that the service calls, so it says
+    // nothing about the default port after a named one has failed.
+    let mut upstreams = Vec::from_iter(ports.upstreams.iter().filter(|it| it.local_bind_port != 0));
+    upstreams.sort_by_key(|upstream| upstream.destination_port.is_empty());
+    for upstream in upstreams {
+        let is_masked = upstream.destination_port.is_empty()
+            && failing.iter().any(|it| it.destination() == upstream.destination());
+        if upstream.is_service() && !is_masked {
             let findings = trace(client, source, upstream, deadline).await;
             if findings.iter().any(Finding::is_broken) {
                 failing.push(upstream);
@@ -83,10 +91,9 @@ pub(super) async fn diagnose(
             }
         }
         let url = quoted(&format!("http://{}/", upstream.address()));
-        outcome
-            .next(format!("Call {}, for example", upstream.destination()), format!("curl {url}"));
+        outcome.next(format!("Call {}, for example", upstream.label()), format!("curl {url}"));
     }
-    if port != 0 {
+    if ports.accepts_calls() {
         let flags = tenancy_flags(&partition, &namespace);
         let flag = tenancy_flag("partition=", &partition);
         let export = FullName::in_namespace(&namespace, name);
@@ -103,7 +110,7 @@ pub(super) async fn diagnose(
     }
     // Print these last, because `connect install` exits with 0 despite them.
     for upstream in failing {
-        let destination = upstream.destination();
+        let destination = upstream.label();
         outcome.next(
             format!("The sidecar runs, but {name} cannot call {destination}. After the fix, check"),
             command(source, upstream).to_string(),
@@ -124,7 +131,8 @@ pub(super) async fn registered_tenancy(
 }
 
 fn command<'a>(source: FullName<'a>, upstream: &'a Upstream) -> Command<'a> {
-    Command::trace(source, upstream.full_name().or_tenancy(source.partition, source.namespace))
+    let destination = upstream.full_name().or_tenancy(source.partition, source.namespace);
+    Command::trace_port(source, destination, &upstream.destination_port)
 }
 
 /// Traces the call until it works or `deadline` passes, and returns the findings that need action.
@@ -135,16 +143,18 @@ async fn trace(
     deadline: Instant,
 ) -> Vec<Finding> {
     let name = source.name;
-    let destination = upstream.destination();
+    let destination = upstream.label();
     loop {
         let request = client.get("/v1/agent/troubleshoot/call").query("source", name);
-        let mut findings = match request.query("destination", &destination).fetch().await {
-            Ok(CallReport { findings, .. }) => findings,
-            Err(error) => {
-                let summary = format!("the call to {destination} was not traced: {error}");
-                vec![Finding::new(Code::UpstreamUnknown, summary)]
-            }
-        };
+        let request = request.query("destination", upstream.destination());
+        let mut findings =
+            match request.query_if_set("port", &upstream.destination_port).fetch().await {
+                Ok(CallReport { findings, .. }) => findings,
+                Err(error) => {
+                    let summary = format!("the call to {destination} was not traced: {error}");
+                    vec![Finding::new(Code::UpstreamUnknown, summary)]
+                }
+            };
         // Drop the finding that the peer's side is unreadable. It is expected, because a service's
         // token gets a peer's reply only if it belongs to a joined host.
         let is_peers_side = |finding: &Finding| {
@@ -183,8 +193,7 @@ async fn without_peers_side(client: &Client, source: FullName<'_>, upstream: &Up
     if !instances.is_ok_and(|all| !all.is_empty() && all.iter().all(is_tcp)) {
         return connected(source, upstream, "the peer's intentions decide each request");
     }
-    let summary =
-        format!("{} accepted a test connection from {}", upstream.destination(), source.name);
+    let summary = format!("{} accepted a test connection from {}", upstream.label(), source.name);
     Finding::new(Code::Upstream, summary)
         .fix("Check the peer's intentions.")
         .command(command(source, upstream))
@@ -205,7 +214,7 @@ fn is_request_rule(finding: &Finding) -> bool {
 /// Reports an HTTP upstream whose path works, and claims nothing about its requests. Starting a
 /// sidecar must not send one, because the application would act on it.
 fn connected(source: FullName<'_>, upstream: &Upstream, caveat: &str) -> Finding {
-    let summary = format!("{} can connect to {}; {caveat}", source.name, upstream.destination());
+    let summary = format!("{} can connect to {}; {caveat}", source.name, upstream.label());
     Finding::new(Code::Upstream, summary)
         .fix("To test a request, add -path / to the trace.")
         .command(command(source, upstream))

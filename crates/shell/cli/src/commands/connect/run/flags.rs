@@ -3,7 +3,8 @@
 use model::FullName;
 use model::join::Workloads;
 
-use super::registration::Change;
+use super::registration::require_agent_support;
+use super::settings::{Change, Ports};
 use crate::client::flag_or_env;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -16,10 +17,11 @@ const PROTOCOLS: [&str; 4] = ["tcp", "http", "http2", "grpc"];
 #[derive(Default)]
 pub(super) struct ServiceFlags {
     pub(super) http: ClientFlags,
-    port: Option<u64>,
+    ports: Vec<String>,
     address: Option<String>,
     check_path: Option<String>,
     no_check: Option<bool>,
+    caller_header: Option<bool>,
     pub(super) protocol: Option<String>,
     upstreams: Vec<String>,
     pub(super) replace: bool,
@@ -30,11 +32,12 @@ pub(super) struct ServiceFlags {
 impl ServiceFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_TENANCY);
-        set.optional_uint(
-            &mut self.port,
+        set.one_or_named(
+            &mut self.ports,
             "port",
             "Port on which the application listens. Omit it for an application that only makes \
-             calls.",
+             calls. For several ports, repeat it as NAME=NUMBER; the first is the default. An \
+             export or intention covers all of them.",
         );
         set.optional_string(
             &mut self.address,
@@ -48,7 +51,8 @@ impl ServiceFlags {
             "check-path",
             "path",
             "Check the application's health with HTTP requests for this path. If it is empty, \
-             which is the default, the check only connects.",
+             which is the default, the check only connects, as do those of all \
+             ports but the default one.",
         );
         set.optional_switch(
             &mut self.no_check,
@@ -57,24 +61,31 @@ impl ServiceFlags {
              down. Use it for MySQL and MariaDB, which block a host that keeps connecting without \
              logging in.",
         );
+        set.optional_switch(
+            &mut self.caller_header,
+            "caller-header",
+            "Tell the application who is calling, in the request header X-Consul-Caller, such as \
+             peer:acme/web. The protocol must not be tcp. -caller-header=false turns it off.",
+        );
         set.optional_string(
             &mut self.protocol,
             "protocol",
             "string",
-            "Protocol of the service: tcp, http, http2 or grpc. It applies to all instances in \
-             the cluster. Default: unchanged.",
+            "Protocol of the service: tcp, http, http2 or grpc. It applies to all ports, and \
+             to all instances in the cluster. Default: unchanged.",
         );
         set.list(
             &mut self.upstreams,
             "upstream",
             "Service to call and the loopback port at which the application reaches it, as \
              [peer:PEER/][NAMESPACE/]SERVICE:PORT or PARTITION/NAMESPACE/SERVICE:PORT. An \
-             omitted part is that of the caller. Can be repeated.",
+             omitted part is that of the caller. Append :NAME to call a named port of the service. \
+             Can be repeated.",
         );
         set.switch(
             &mut self.replace,
             "replace",
-            "Replace a different registration or protocol of the service.",
+            "Replace a different registration or protocol of the service, or remove a named port.",
         );
         set.optional_string(
             &mut self.log_level,
@@ -86,14 +97,26 @@ impl ServiceFlags {
     }
 
     /// Validates the flags, and returns their effect on the registration.
-    pub(super) fn change(&self) -> Result<Change, Failure> {
+    fn change(&self) -> Result<Change, Failure> {
         self.log_level().parse::<config::LogLevel>().context("Invalid -log-level")?;
         if self.protocol.as_deref().is_some_and(|protocol| !PROTOCOLS.contains(&protocol)) {
             return Err(Failure::new("Invalid -protocol; use tcp, http, http2 or grpc"));
         }
-        let Self { port, address, check_path, upstreams, .. } = self;
-        Change::parse(*port, address.as_deref(), check_path.as_deref(), upstreams)?
+        let Self { ports, address, check_path, upstreams, .. } = self;
+        Change::parse(ports, address.as_deref(), check_path.as_deref(), upstreams)?
+            .with_caller_header(self.caller_header)
             .omitting_check(self.no_check)
+    }
+
+    /// Returns the effect of the flags on the registration, if the agent supports them. Call it
+    /// before obtaining a token, which is a change.
+    pub(super) async fn supported_change(&self, call: &Invocation<'_>) -> Result<Change, Failure> {
+        let change = self.change()?;
+        let ports = change.apply_to(Ports::default())?;
+        if ports.recent_setting().is_some() {
+            require_agent_support(&call.client(&self.http)?, &ports).await?;
+        }
+        Ok(change)
     }
 
     pub(super) fn log_level(&self) -> &str {

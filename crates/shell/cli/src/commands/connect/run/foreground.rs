@@ -6,7 +6,8 @@ use syntax::shell::quoted;
 use troubleshoot::commands::tenancy_flags;
 
 use super::diagnosis::{diagnose, registered_tenancy};
-use super::registration::{Ports, sidecar_id};
+use super::registration::sidecar_id;
+use super::settings::Ports;
 use crate::client::Client;
 use crate::client::flags::ClientFlags;
 use crate::commands::connect::proxy::Proxy;

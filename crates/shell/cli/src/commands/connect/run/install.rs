@@ -11,7 +11,6 @@ use troubleshoot::report::{Code, Finding};
 use super::diagnosis::diagnose;
 use super::flags::{ServiceFlags, service_argument};
 use super::foreground::Foreground;
-use super::protocol::ProtocolChange;
 use super::registration::{Request, sidecar_id};
 use super::token::{Access, ServiceToken, may_send_installed_token, with_token};
 use crate::client::flags::ClientFlags;
@@ -53,6 +52,8 @@ impl Subcommand for Install {
             "$ sudo consul connect install api -port 9001 -protocol http -check-path /health",
             "Repeating the command changes only what its flags name. To add one upstream:",
             "$ sudo consul connect install api -upstream db:5432",
+            "Give all ports at once. Without -replace, no named port is removed:",
+            "$ sudo consul connect install api -port http=9001 -port admin=9002",
             "A service that the host's join token did not name needs -join-token, or a token with \
              acl:write. Without the packaged systemd service, the sidecar runs in the foreground.",
         ],
@@ -64,7 +65,8 @@ impl Subcommand for Install {
         set.list(
             &mut self.removed_upstreams,
             "remove-upstream",
-            "Upstream to remove, named as in -upstream, without the port. Can be repeated.",
+            "Upstream to remove, named as in -upstream, without the local port: db, or api:grpc \
+             for a named port. Can be repeated.",
         );
         set.optional_string(
             &mut self.join_token,
@@ -89,7 +91,8 @@ impl Subcommand for Install {
         let service = service_argument(&mut self.shared.http, call, USAGE)?;
         let name = split_service(&service).1;
         let mut outcome = self.shared.output.start()?;
-        let change = self.shared.change()?.removing(&self.removed_upstreams);
+        let change = Box::pin(self.shared.supported_change(call)).await?;
+        let change = change.removing(&self.removed_upstreams);
         let host = Host::detect(call.environment, self.foreground)?;
         let sidecar = InstalledSidecar::new(&host, &service);
         outcome.field("Service", &*service);
@@ -124,16 +127,10 @@ impl Subcommand for Install {
             )));
         }
         let replace = self.shared.replace;
-        let protocol = match &self.shared.protocol {
-            Some(protocol) => Some(ProtocolChange::plan(&client, name, protocol, replace).await?),
-            None => None,
-        };
+        let protocol = self.shared.protocol.as_deref();
         let is_running = is_connected || has_unit;
-        let request = Request { name, change, merges: true, replace, is_running };
+        let request = Request { name, change, protocol, merges: true, replace, is_running };
         let ports = Box::pin(request.apply(&client, &mut outcome)).await?;
-        if let Some(protocol) = protocol {
-            protocol.apply(&client, &mut outcome).await?;
-        }
         let is_current = sidecar.has(token.as_ref(), &arguments)?;
         if outcome.step(!is_current, format!("Write the sidecar's files to {}", sidecar.path())) {
             // Stop the unit first, or after an interruption it would run on with the old files.

@@ -7,7 +7,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use syntax::shell::quoted;
 
-use super::registration::{Ports, is_unedited, sidecar_id};
+use super::registration::sidecar_id;
+use super::settings::{Ports, are_unedited};
 use crate::commands::peering::{FORMAT_HELP, Format, parse_format};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -30,7 +31,7 @@ impl Subcommand for List {
         usage: &["[options]"],
         about: &[
             "Print a `consul connect install` or `run` command for each service of this host, with \
-             its port, health check and upstreams:",
+             its ports, health check and upstreams:",
             "$ sudo consul connect list",
             "The command reads the data directory of `consul cluster init` or `join`, so it needs \
              no token or running agent. It omits -protocol, which the cluster stores, and services \
@@ -109,7 +110,7 @@ impl HostServices {
                 continue;
             };
             let omits_upstream = ports.upstreams.iter().any(|it| it.flag().is_none());
-            if omits_upstream || !is_unedited(service) || !is_unedited(sidecar) {
+            if omits_upstream || !are_unedited(service, sidecar) {
                 found.warn(&id, "was registered or edited by hand; its command may lack settings");
             }
             let verb = if installed.contains(&id) { "install" } else { "run" };
