@@ -240,6 +240,41 @@ pub(crate) fn wait_for_http(port: u16, path: &str, name: &str) {
     mesh::wait_eq(&format!("GET {path} reaches {name}"), name, || http(port, path));
 }
 
+/// Makes a unary call with tonic's client. Both messages are a `google.protobuf.StringValue`.
+pub(crate) fn grpc(port: u16, message: &str) -> Result<String, String> {
+    run(async {
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?;
+        let mut client = tonic::client::Grpc::new(endpoint.connect().await?);
+        client.ready().await?;
+        let request = tonic::Request::new(message.to_owned());
+        let codec = tonic_prost::ProstCodec::<String, String>::default();
+        Ok(client.unary(request, "/test.Names/Get".parse()?, codec).await?.into_inner())
+    })
+}
+
+/// Sends `trailers` to `/echo` over HTTP/2, once the body has returned. Returns the names of those
+/// that have reached the backend.
+pub(crate) fn echo_trailers(port: u16, trailers: &[&str]) -> Result<Vec<String>, String> {
+    run(async {
+        let (frames, receiver) = tokio::sync::mpsc::channel::<Result<_, std::io::Error>>(1);
+        let body = StreamBody::new(tokio_stream::wrappers::ReceiverStream::new(receiver));
+        let request = HttpCall::grpc("/echo").to_request(true)?.map(|_| body);
+        let stream = connect(port).await?;
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+        tokio::spawn(connection);
+        let mut response = sender.send_request(request).await?.into_body();
+        frames.send(Ok(Frame::data(Bytes::from("body")))).await?;
+        response.frame().await.ok_or("the body has not returned")??;
+        let mut sent = HeaderMap::new();
+        for name in trailers {
+            sent.append(name.parse::<hyper::header::HeaderName>()?, 0.into());
+        }
+        frames.send(Ok(Frame::trailers(sent))).await?;
+        let received = response.collect().await?.trailers().map(header_map);
+        Ok(received.unwrap_or_default().into_keys().collect())
+    })
+}
+
 /// Makes a gRPC call to `/echo`, and sends each message only after the previous one has returned.
 pub(crate) fn grpc_stream(
     port: u16,

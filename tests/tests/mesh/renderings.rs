@@ -1,6 +1,8 @@
 //! The renderer's output in real Envoy, for plans that the tests write themselves.
 
+mod caller_header;
 mod envoy;
+mod named_ports;
 mod plans;
 mod removals;
 mod variants;

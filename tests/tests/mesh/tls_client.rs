@@ -71,6 +71,13 @@ impl TlsClient {
         Self(Arc::new(builder().with_root_certificates(roots).with_no_client_auth()))
     }
 
+    /// Returns a client that offers these ALPN protocols.
+    pub(crate) fn offering(&self, protocols: &[&str]) -> Self {
+        let mut config = ClientConfig::clone(&self.0);
+        config.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
+        Self(Arc::new(config))
+    }
+
     /// Completes a handshake. An IP address as `server_name` sends no SNI.
     pub(crate) fn connect(
         &self,

@@ -49,7 +49,8 @@ pub fn unsupported(plan: &Plan) -> BTreeSet<Unsupported> {
     let mut ignored = Vec::new();
     for listener in plan.all_listeners() {
         for chain in &listener.filter_chains {
-            if let Some(reason) = closed_reason(plan, chain) {
+            // A port's chain closes with the chain before it, or else the plan has a warning.
+            if let Some(reason) = closed_reason(plan, chain).filter(|_| chain.port.is_none()) {
                 let subject = match &chain.matching {
                     ChainMatch::ServerNames(names) => format!("server name {}", names.join(", ")),
                     ChainMatch::Any | ChainMatch::Source(_) => {

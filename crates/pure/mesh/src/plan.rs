@@ -35,7 +35,7 @@ pub(crate) use endpoint_list::mix;
 pub use endpoint_list::{Endpoint, EndpointList, Health};
 pub use endpoints::{Endpoints, EndpointsDelta, EndpointsQuery, UpstreamError};
 pub use extension::Extension;
-pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
+pub use http::{CallerHeader, ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
     Authorization, Certificate, CertificateSource, ChainMatch, Direction, DownstreamTls,
     FilterChain, Forwarding, Listener, RequiredName,
@@ -193,7 +193,11 @@ impl Plan {
             _ => false,
         };
         self.kind == ProxyKind::MeshGateway
-            && matches!(query, EndpointsQuery::Connect { scope, .. } if scope.is_local())
+            && matches!(
+                query,
+                EndpointsQuery::Connect { scope, .. } | EndpointsQuery::NamedPort { scope, .. }
+                    if scope.is_local()
+            )
             && matches!(endpoints.error, Some(UpstreamError::Unhealthy | UpstreamError::NoInstance))
             && !self.clusters.values().any(has_fallback)
     }
@@ -206,6 +210,7 @@ impl Plan {
             peers: peers.iter().filter_map(bundle).collect(),
             callers: peers.clone(),
             datacenters: self.trust.datacenters.clone(),
+            ambiguous_callers: self.trust.ambiguous_callers.intersection(peers).cloned().collect(),
         }
     }
 }

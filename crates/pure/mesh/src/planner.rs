@@ -23,21 +23,25 @@ mod builder;
 mod chain;
 mod clusters;
 mod locality;
+mod named_ports;
 mod peer_limits;
 
 mod exposed;
 mod public_listener;
 mod upstreams;
 
+mod protections;
 mod transparent;
 
 mod api_gateway;
+mod export_ports;
 mod gateway;
 mod ingress_gateway;
 mod mesh_gateway;
 mod terminating_gateway;
 mod tunnels;
 
+mod caller_header;
 mod extensions;
 mod ipv6;
 mod jwt;
@@ -54,6 +58,7 @@ use state::{
 
 pub use api_gateway::invalid_matches;
 use builder::Builder;
+pub use protections::Protections;
 pub use proxy_ref::{LocalProxy, ProxyRef};
 
 use crate::{
@@ -78,6 +83,10 @@ pub struct PlanQuery {
     /// ignore them, omits this field.
     #[serde(default)]
     pub applies_extensions: bool,
+    /// `true` if the querying agent and its proxy both apply named ports and `caller_header`.
+    /// Otherwise the listeners that need them are closed, and 0.6.0 can decode the plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub supports_named_ports: bool,
     /// Version of the proxy's Envoy, such as `1.36.2`, if it is known.
     #[serde(default)]
     pub envoy_version: Option<Str>,
@@ -103,6 +112,7 @@ impl PlanQuery {
             merges_central_config: true,
             implementation: Implementation::Envoy,
             applies_extensions: true,
+            supports_named_ports: true,
             envoy_version: None,
         }
     }
@@ -223,10 +233,12 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let mut builder =
         Builder::new(reader, kind, own, &query.datacenter, query.default, is_built_in)
             .ok_or(PlanError::CaNotInitialized)?;
+    builder.supports_named_ports = query.supports_named_ports;
     builder.configure(&proxy.service.proxy);
     builder.locality =
         Locality::inherited(service.locality.as_ref(), node.locality.as_ref()).cloned();
     add_listeners(&mut builder, &proxy);
+    caller_header::apply(&mut builder, &service.proxy, &proxy.service.proxy);
     jwt::apply(&mut builder);
     peer_limits::require_names(&mut builder);
     ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);

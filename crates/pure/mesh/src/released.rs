@@ -20,7 +20,7 @@ use crate::{
         Cluster, Direction, Discovery, DownstreamTls, Forwarding, Health, Plan, UpstreamError,
         UpstreamTls,
     },
-    planner::{self, Implementation, PlanError, PlanQuery, ProxyRef},
+    planner::{self, Implementation, PlanError, PlanQuery, Protections, ProxyRef},
     rule::Rule,
     sidecar::{ApplicationAddress, BindAddress, HostPort, Sidecar, UpstreamSpec, plan_accesses},
     trust::Trust,
@@ -83,6 +83,26 @@ struct Endpoint {
     weight: u16,
 }
 
+impl ReleasedPlan {
+    /// Closes what needs one of `protections`, for the case that a server of 0.6.0 built the plan.
+    pub fn enforce(&mut self, protections: &Protections) {
+        let reason = "named ports and caller_header need a newer proxy";
+        if (protections.lists_ports || protections.has_caller_header)
+            && self.inbound.take().is_some()
+        {
+            self.trust.callers.clear();
+            self.warnings.push(format!("the public listener is closed: {reason}"));
+        }
+        for Upstream { spec, endpoint_groups, error } in &mut self.upstreams {
+            if protections.port_upstreams.contains(&spec.listen) && !endpoint_groups.is_empty() {
+                endpoint_groups.clear();
+                *error = Some(UpstreamError::NoInstance);
+                self.warnings.push(format!("upstream {spec} cannot be called: {reason}"));
+            }
+        }
+    }
+}
+
 impl Query for ReleasedPlanQuery {
     type Output = Result<ReleasedPlan, PlanError>;
 
@@ -124,7 +144,11 @@ impl ReleasedPlanQuery {
         if let Some(access) = missing {
             return Err(PlanError::Denied(access));
         }
-        let query = PlanQuery { implementation: Implementation::BuiltIn, ..self.0.clone() };
+        let query = PlanQuery {
+            implementation: Implementation::BuiltIn,
+            supports_named_ports: false,
+            ..self.0.clone()
+        };
         Ok(project(reader, &planner::plan(reader, &query)?, sidecar))
     }
 
@@ -199,7 +223,9 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
             error: None,
         },
         Err(error) => {
-            if released_error(error) != error {
+            if let Some(Forwarding::Closed { reason }) = forwarding(plan, &spec) {
+                warnings.push(format!("upstream {spec} cannot be called: {reason}"));
+            } else if released_error(error) != error {
                 warnings.push(format!("upstream {spec} cannot be called: {error}"));
             }
             Upstream { spec, endpoint_groups: Vec::new(), error: Some(released_error(error)) }
@@ -231,10 +257,14 @@ fn resolve(
     Err(first_error.unwrap_or(UpstreamError::NoInstance))
 }
 
-fn main_cluster<'p>(plan: &'p Plan, spec: &UpstreamSpec) -> Option<&'p Cluster> {
+fn forwarding<'p>(plan: &'p Plan, spec: &UpstreamSpec) -> Option<&'p Forwarding> {
     let mut outbound = plan.listeners.iter().filter(|one| one.direction == Direction::Outbound);
     let listener = outbound.find(|listener| listener.address == spec.listen)?;
-    let name = match &listener.filter_chains.first()?.forwarding {
+    Some(&listener.filter_chains.first()?.forwarding)
+}
+
+fn main_cluster<'p>(plan: &'p Plan, spec: &UpstreamSpec) -> Option<&'p Cluster> {
+    let name = match forwarding(plan, spec)? {
         Forwarding::Tcp { cluster, .. } => cluster,
         Forwarding::Http(http) => {
             let default_route = http.virtual_hosts.first()?.routes.last()?;

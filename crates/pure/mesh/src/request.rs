@@ -12,6 +12,7 @@
 //! that is a path, whatever its HTTP version, and the other steps rely on that. The request that
 //! they inspect is the one that the proxy forwards. They read its target through [`unmask`].
 
+mod caller_header;
 mod client_cert;
 mod grpc;
 mod head;
@@ -24,6 +25,7 @@ mod permission;
 mod retry;
 mod route;
 
+pub use caller_header::{remove_caller_header, replace_caller_header};
 pub use client_cert::{FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri, forwarded_uri_pattern};
 pub use grpc::GrpcFraming;
 pub use head::{

@@ -197,7 +197,7 @@ impl UpstreamSpec {
     /// Converts an upstream from a proxy registration. `default_tenancy` applies if the upstream
     /// names no partition or namespace. Returns `None` if the upstream has neither a local port nor
     /// a socket path, as is allowed only for transparent proxies.
-    fn from_upstream(upstream: &Upstream, default_tenancy: &Tenancy) -> Option<Self> {
+    pub fn from_upstream(upstream: &Upstream, default_tenancy: &Tenancy) -> Option<Self> {
         let listen = match (upstream.local_bind_port, &upstream.local_bind_socket_path) {
             (0, path) if path.is_empty() => return None,
             (0, path) => BindAddress::Unix {

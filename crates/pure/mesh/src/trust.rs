@@ -35,6 +35,10 @@ pub struct Trust {
     /// peer name. The empty name is the local cluster. An empty datacenter matches no caller.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub datacenters: BTreeMap<PeerName, Str>,
+    /// The `callers` whose identities another peering also has, even one without an export. Listed
+    /// only for a sidecar that sets the caller header.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ambiguous_callers: BTreeSet<PeerName>,
 }
 
 /// Reason that a certificate's URI does not identify a caller.
@@ -270,7 +274,7 @@ mod tests {
             local: bundle("", "home.consul", "", &["h"]),
             peers: peers.iter().map(|peer| (peer.peer_name.clone(), Arc::clone(peer))).collect(),
             callers: peers.iter().map(|peer| peer.peer_name.clone()).collect(),
-            datacenters: BTreeMap::new(),
+            ..Trust::default()
         }
     }
 

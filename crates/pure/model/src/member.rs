@@ -46,6 +46,8 @@ pub mod tag {
     /// `1` on a client agent whose proxies enforce a peer's limits. For servers, the apply version
     /// shows that.
     pub const TERMS: &str = "terms";
+    /// `1` on an agent that keeps callers from choosing the header of `caller_header`.
+    pub const CALLER_HEADER: &str = "caller";
 }
 
 pub const SERVER_ROLE: &str = "consul";

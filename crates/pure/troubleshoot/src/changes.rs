@@ -3,6 +3,7 @@
 //! The lines have the reader's permissions, so they must not be sent to a peer, or shown to a token
 //! on whose behalf an agent reads.
 
+mod author;
 mod suspects;
 
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
@@ -23,7 +24,9 @@ use state::{
     },
 };
 
-pub use self::suspects::Suspects;
+use self::author::change_line;
+pub(crate) use self::author::quoted_description;
+pub use self::{author::token_name, suspects::Suspects};
 use crate::{
     commands::{self, Command},
     links::ROUTING_KINDS,
@@ -116,7 +119,7 @@ impl PathChanges {
         let line = |change: &Change| {
             let is_close = change.time > self.at(-TOLERANCE_NANOS);
             let note = if is_close { " (within seconds of the first failure)" } else { "" };
-            format!("Changed at {change}{note}")
+            change_line(reader, change) + note
         };
         changes.iter().map(line).collect()
     }
@@ -155,7 +158,7 @@ pub(crate) fn cite(
         // This finding begins with the last call, so its cause follows its start.
         let later = query.during(reader, &(query.at(-TOLERANCE_NANOS)..=Timestamp(i64::MAX)));
         let first: Vec<_> = later.into_iter().take(MAX_LINES).rev().collect();
-        finding.evidence.extend(first.iter().map(|change| format!("Changed at {change}")));
+        finding.evidence.extend(first.iter().map(|change| change_line(reader, change)));
         first
     } else {
         let earlier = query.before_failure(reader);

@@ -39,13 +39,13 @@ use serde::{Deserialize, Serialize};
 
 use self::agents::Probe;
 pub use self::quorum::{is_electing, possibly_empty_servers};
+pub use crate::name_list::list_names;
 use crate::{
     clock::{format_span, seconds_between},
+    name_list::MAX_LISTED,
     report::{Finding, Status},
 };
 
-/// Maximum number of members or tokens that are named for one condition.
-const MAX_LISTED: usize = 10;
 /// Maximum length of a quoted error, in characters.
 const MAX_LINE_CHARS: usize = 600;
 
@@ -95,6 +95,9 @@ pub struct ClusterReport {
 pub struct FailingCall {
     pub source: Option<String>,
     pub destination: Option<String>,
+    /// The port that the calls name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<String>,
     pub status: Status,
     pub summary: String,
 }
@@ -222,13 +225,4 @@ pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
 /// Shortens text from a log or from another agent, and replaces its control characters.
 pub fn one_line(text: &str) -> String {
     text.chars().take(MAX_LINE_CHARS).map(|it| if it.is_control() { ' ' } else { it }).collect()
-}
-
-/// Joins the first `MAX_LISTED` names, and counts the others.
-pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
-    let listed: Vec<&str> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
-    match names.len().saturating_sub(MAX_LISTED) {
-        0 => listed.join(", "),
-        more => format!("{} and {more} more", listed.join(", ")),
-    }
 }

@@ -75,6 +75,8 @@ pub enum Command<'a> {
         destination: FullName<'a>,
         dns: bool,
         node: &'a str,
+        /// Empty for all of the ports that the source calls.
+        port: &'a str,
     },
     TestPort {
         host: &'a str,
@@ -210,7 +212,15 @@ pub enum PeeringVerb {
 impl<'a> Command<'a> {
     /// Traces a call through the mesh, from all of the source's nodes.
     pub const fn trace(source: FullName<'a>, destination: FullName<'a>) -> Self {
-        Self::Trace { source, destination, dns: false, node: "" }
+        Self::trace_port(source, destination, "")
+    }
+
+    pub const fn trace_port(
+        source: FullName<'a>,
+        destination: FullName<'a>,
+        port: &'a str,
+    ) -> Self {
+        Self::Trace { source, destination, dns: false, node: "", port }
     }
 
     pub const fn credential(&self) -> Credential {
@@ -240,9 +250,13 @@ impl fmt::Display for Command<'_> {
                 f.write_str(&scope.variables())?;
                 "watch -type checks -state critical".to_owned()
             }
-            Self::Trace { source, destination, dns, node } => {
+            Self::Trace { source, destination, dns, node, port } => {
                 let (dns, node) = (if dns { " -dns" } else { "" }, optional("node=", node));
-                format!("troubleshoot call{dns}{node} {}", pair_arguments(source, destination))
+                let port = optional("port=", port);
+                format!(
+                    "troubleshoot call{dns}{node}{port} {}",
+                    pair_arguments(source, destination)
+                )
             }
             Self::TestPort { host, port } => {
                 return write!(f, "nc -vz -w 5 {}", quote_arguments(&[host, port]));

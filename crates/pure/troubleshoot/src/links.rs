@@ -63,6 +63,10 @@ pub struct Link {
     pub upstreams: BTreeSet<ServiceRef>,
     /// Keys of the services to which each of those chains leads. A chain's links share one list.
     pub chain_targets: Vec<Arc<[ServiceRef]>>,
+    /// The port that the calls name. No discovery chain applies to such calls.
+    pub port: Option<Str>,
+    /// The links of the same pair to the destination's other ports.
+    pub other_ports: Vec<Self>,
 }
 
 impl Link {
@@ -74,6 +78,13 @@ impl Link {
 
     pub(crate) fn subject(&self) -> Subject {
         Subject::between(&self.source.flow_end(), &self.destination.flow_end())
+            .at_port(self.port.clone())
+    }
+
+    /// Splits the link of a pair into one for each port.
+    pub fn into_ports(mut self) -> impl Iterator<Item = Self> {
+        let others = std::mem::take(&mut self.other_ports);
+        std::iter::once(self).chain(others)
     }
 
     pub fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
@@ -86,6 +97,8 @@ impl Link {
             mode: MeshGatewayMode::Unset,
             subsets: Vec::new(),
             needs_jwt: false,
+            port: None,
+            other_ports: Vec::new(),
         }
     }
 }
@@ -102,6 +115,11 @@ pub struct Links {
 }
 
 impl Links {
+    /// Returns one link for each port of each pair.
+    pub(crate) fn into_ports(self) -> Vec<Link> {
+        self.all.into_iter().flat_map(Link::into_ports).collect()
+    }
+
     /// Reads the links from and to `focus`, or all links of the partition if it is `None`.
     ///
     /// An intention whose wildcard destination covers `focus` becomes a link to `focus` itself.
@@ -247,12 +265,36 @@ pub(crate) fn hide_unreadable(reader: &Reader<'_>, tenancy: &Tenancy, link: &mut
     }
 }
 
-/// Keeps the most specific link of each pair, with every hop that any of the pair's links needs.
-pub(crate) fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
+/// Returns one link for each pair, which holds those to the pair's other ports.
+pub(crate) fn merge_duplicates(links: Vec<Link>) -> Vec<Link> {
+    let mut pairs: Vec<Link> = Vec::new();
+    for mut link in merge_by_port(links.into_iter().flat_map(Link::into_ports).collect()) {
+        let is_same_pair = |first: &&mut Link| {
+            link.port.is_some()
+                && first.source.key() == link.source.key()
+                && first.destination.key() == link.destination.key()
+        };
+        let Some(first) = pairs.last_mut().filter(is_same_pair) else {
+            pairs.push(link);
+            continue;
+        };
+        // The first link decides whether the pair counts as declared, or only as possible.
+        let is_possible = matches!(first.origin, Origin::Failover(_) | Origin::Intention);
+        if is_possible && link.origin == Origin::Upstream {
+            std::mem::swap(first, &mut link);
+        }
+        first.other_ports.push(link);
+    }
+    pairs
+}
+
+/// Keeps the most specific link to each port of a pair, with every hop that any of them needs.
+/// The result is sorted by pair, with the default port first.
+fn merge_by_port(mut links: Vec<Link>) -> Vec<Link> {
     links.sort_by(|a, b| a.origin.cmp(&b.origin));
-    let mut pairs: BTreeMap<(ServiceRef, ServiceRef), Link> = BTreeMap::new();
+    let mut pairs: BTreeMap<(ServiceRef, ServiceRef, Option<Str>), Link> = BTreeMap::new();
     for link in links {
-        let pair = (link.source.key(), link.destination.key());
+        let pair = (link.source.key(), link.destination.key(), link.port.clone());
         let first = match pairs.entry(pair) {
             btree_map::Entry::Occupied(entry) => entry.into_mut(),
             btree_map::Entry::Vacant(entry) => {
@@ -363,14 +405,15 @@ impl Chains {
             mode => mode.clone(),
         };
         let source = source_of(partition, proxy);
-        self.expand(reader, Link { mode, ..Link::new(source, destination, Origin::Upstream) })
+        let port = model::mesh::port::folded(&upstream.destination_port);
+        self.expand(reader, Link { mode, port, ..Link::new(source, destination, Origin::Upstream) })
     }
 
     /// Replaces a link's destination with the targets of its discovery chain, because intentions
     /// apply to those.
     pub(crate) fn expand(&mut self, reader: &Reader<'_>, link: Link) -> Vec<Link> {
         let upstream = &link.destination;
-        if !upstream.peer.is_local() || !upstream.is_in_catalog() {
+        if !upstream.peer.is_local() || !upstream.is_in_catalog() || link.port.is_some() {
             return vec![link];
         }
         let datacenter = &self.datacenter;

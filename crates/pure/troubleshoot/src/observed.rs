@@ -65,7 +65,7 @@ pub(crate) fn last_traffic(
         if !takes_part(reader, &proxy.service, &flow.key) {
             return false;
         }
-        let FlowKey { direction, source, destination } = &flow.key;
+        let FlowKey { direction, source, destination, .. } = &flow.key;
         let is_visible = source.iter().chain(destination).all(|end| may_read(reader, end));
         reader.mark_filtered(!is_visible);
         // The error's endpoint and text may name any instance or gateway, so they require read

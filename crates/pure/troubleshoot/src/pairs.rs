@@ -1,40 +1,37 @@
 //! The recent calls of a partition, for each pair of services.
 //!
-//! Up to four proxies see one call. Their flows are grouped by pair, and [`assess`] takes the
-//! figures from the first hop that saw it, so no call is counted twice.
+//! Up to four proxies see one call. Their flows are grouped by pair and port, and
+//! [`crate::traffic::assess`] takes the figures from the first hop that saw it, so no call is
+//! counted twice.
 
 mod called;
 mod ended;
+mod flows;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    NodeName, PeerName, Scope, ServiceKind, Str, Tenancy,
+    Str,
     acl::Required,
-    mesh::{
-        discovery_chain::ChainTarget,
-        traffic::{Direction, Flow, FlowEnd, FlowState, LATEST_PERIOD, Latency, Reason, WINDOW},
-    },
+    mesh::traffic::{FlowEnd, FlowState, LATEST_PERIOD, Latency, Reason},
 };
-use peering::used_resolvers;
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
-    exports::export_chain,
     query::{KeyListPolicy, LeaderView, Query},
 };
 
 use self::ended::Ended;
-pub use self::{called::CalledNames, verdict::Verdict};
+pub(crate) use self::flows::{PairPort, worst_of};
+pub use self::{called::CalledNames, flows::PairFlows, verdict::Verdict};
 use crate::{
     call::StoredPaths,
     changes::with_changes,
-    health::{gets_calls, mesh_endpoints_query},
-    observed::{all_proxies, is_stale, last_traffic, sees_namespace},
-    proxies::ProxyStatusQuery,
+    observed::sees_namespace,
+    ports,
     report::{Code, Finding, Status},
-    traffic::{Assessment, Hop, assess},
+    traffic::Hop,
 };
 pub use crate::{
     call::{settings::Settings, symptom::explain},
@@ -45,204 +42,6 @@ pub use crate::{
 const MAX_PAIRS: usize = 10_000;
 /// Maximum number of pairs in a result whose cause is sought in the store.
 const MAX_EXPLAINED: usize = 50;
-
-/// The flows that the caller may read, by pair.
-#[derive(Debug, Default)]
-pub struct PairFlows {
-    flows: BTreeMap<Pair, Vec<(Hop, Flow)>>,
-    /// The last flow of a proxy that has stopped reporting, with its node.
-    stale: BTreeMap<Pair, (NodeName, Hop, Flow)>,
-    /// The ID and the node of a proxy at each hop whose calls do not all succeed.
-    witnesses: BTreeMap<(Pair, Hop), (Str, NodeName)>,
-    pub(crate) datacenter: Str,
-    /// The services to which the discovery chain of a local destination sends calls.
-    targets: BTreeMap<FlowEnd, Targets>,
-    proxies: usize,
-    /// The service of each proxy that reports none, or only some, of its calls.
-    pub unreported: Vec<FlowEnd>,
-}
-
-#[derive(Debug, Default)]
-struct Targets {
-    in_use: BTreeSet<FlowEnd>,
-    with_failover: BTreeSet<FlowEnd>,
-    has_failed_over: bool,
-}
-
-impl PairFlows {
-    pub fn read(
-        reader: &Reader<'_>,
-        leader: &dyn LeaderView,
-        partition: &str,
-        datacenter: &Str,
-    ) -> Self {
-        let mut this = Self { datacenter: datacenter.clone(), ..Self::default() };
-        for proxy in all_proxies(reader, partition) {
-            let row = &proxy.service;
-            let traffic = last_traffic(reader, leader, &proxy);
-            this.proxies += 1;
-            // Count a disconnected proxy as not reporting, because calls through a stopped proxy
-            // fail without being counted.
-            let is_gone = is_stale(&proxy)
-                || leader.proxy_status(&proxy).is_some_and(|it| !it.status.connected);
-            if is_gone || traffic.as_ref().is_none_or(|it| it.is_truncated) {
-                let name = if row.kind.is_gateway() {
-                    &row.service
-                } else {
-                    &row.proxy.destination_service_name
-                };
-                this.unreported.push(FlowEnd::new(&row.peer_name, partition, &row.namespace, name));
-            }
-            for flow in traffic.into_iter().flat_map(|it| it.flows) {
-                let hop = match flow.key.direction {
-                    Direction::Outbound => Hop::Source,
-                    Direction::Inbound if row.kind == ServiceKind::MeshGateway => Hop::Gateway,
-                    Direction::Inbound => Hop::Destination,
-                };
-                let pair = (
-                    flow.key.source.as_ref().map(folded),
-                    flow.key.destination.as_ref().map(folded),
-                );
-                if flow.state() > FlowState::Succeeding
-                    || flow.history.as_ref().is_some_and(|it| it.recurs())
-                {
-                    let name = (row.id.clone(), proxy.node.node.clone());
-                    this.witnesses.insert((pair.clone(), hop), name);
-                }
-                let current = this.flows.entry(pair.clone()).or_default();
-                if !is_gone {
-                    current.push((hop, flow));
-                } else if pair.0.is_some()
-                    && flow.state() != FlowState::Idle
-                    && flow.last_call_age < WINDOW
-                    && this.stale.get(&pair).is_none_or(|it| hop < it.1)
-                {
-                    this.stale.insert(pair, (proxy.node.node.clone(), hop, flow));
-                }
-            }
-        }
-        let tenancy = Tenancy::all_namespaces(&Str::from(partition));
-        let all = ProxyStatusQuery { tenancy, service: None };
-        for proxy in all.withdrawn(reader, leader) {
-            this.proxies += 1;
-            let end = FlowEnd::new(&PeerName::local(), partition, &proxy.namespace, &proxy.service);
-            this.unreported.push(end);
-        }
-        this.follow_chains(reader, datacenter);
-        this
-    }
-
-    /// Moves the flows of each chain's targets to the pair that the source reports. A source
-    /// reports a call under the service at the start of the discovery chain, whereas the
-    /// destination's sidecar reports it under its own service.
-    fn follow_chains(&mut self, reader: &Reader<'_>, datacenter: &Str) {
-        let starts = self
-            .flows
-            .iter()
-            .filter(|(_, flows)| flows.iter().any(|(hop, _)| *hop < Hop::Destination));
-        let starts: BTreeSet<Pair> = starts.map(|(pair, _)| pair.clone()).collect();
-        let mut moved = Vec::new();
-        for start in &starts {
-            let (Some(_), Some(destination)) = start else { continue };
-            let targets = self.targets.entry(destination.clone());
-            let targets = targets.or_insert_with(|| {
-                Targets::read(reader, destination, datacenter).unwrap_or_default()
-            });
-            let ends = targets.with_failover.iter().map(|it| (start.0.clone(), Some(it.clone())));
-            for end in ends.filter(|end| !starts.contains(end)) {
-                let flows = self.flows.get(&end).cloned().unwrap_or_default();
-                self.flows.entry(start.clone()).or_default().extend(flows);
-                moved.push(end);
-            }
-        }
-        for pair in moved {
-            self.flows.remove(&pair);
-        }
-    }
-
-    pub fn pairs(&self) -> impl Iterator<Item = &Pair> {
-        self.flows.keys()
-    }
-
-    /// Returns a pair's flows, and those of unknown sources that may explain its failures.
-    pub(crate) fn of(&self, pair: &Pair) -> impl Iterator<Item = (Hop, &Flow)> {
-        let unknown = pair.1.as_ref().and_then(|end| self.flows.get(&(None, Some(end.clone()))));
-        self.flows.get(pair).into_iter().chain(unknown).flatten().map(|(hop, flow)| (*hop, flow))
-    }
-
-    /// Returns the services at which calls to `destination` end now.
-    pub(crate) fn targets<'a>(
-        &'a self,
-        destination: &'a FlowEnd,
-    ) -> impl Iterator<Item = &'a FlowEnd> {
-        let chain = self.targets.get(destination).into_iter().flat_map(|it| &it.in_use);
-        chain.chain((!destination.peer.is_local()).then_some(destination))
-    }
-
-    /// Returns the service of a peer at which calls to `destination` end now.
-    pub fn peer_target<'a>(&'a self, destination: &'a FlowEnd) -> Option<&'a FlowEnd> {
-        self.targets(destination).find(|it| !it.peer.is_local())
-    }
-
-    /// Assesses the connections that a proxy handled without knowing their source.
-    pub(crate) fn assess_unknown_source(&self, pair: &Pair) -> Assessment {
-        let flows = self.flows.get(pair).into_iter().flatten();
-        let flows = flows
-            .filter(|(hop, flow)| *hop == Hop::Destination || flow.state() > FlowState::Succeeding);
-        let anyone = FlowEnd::new(&PeerName::local(), "", "", "");
-        let identified: Vec<(Hop, Flow)> = flows
-            .map(|(hop, flow)| {
-                let mut flow = flow.clone();
-                flow.key.source = Some(anyone.clone());
-                (*hop, flow)
-            })
-            .collect();
-        let others = self.flows.iter().filter(|(it, _)| it.0.is_some() && it.1 == pair.1);
-        let others = others.flat_map(|(_, flows)| flows).map(|(_, flow)| flow);
-        let mut found = assess(identified.iter().map(|(hop, flow)| (*hop, flow)));
-        // A mesh gateway sees a refused TCP connection only as a reset, and not who waits on one.
-        // The pair that the destination reports has the verdict.
-        let explanations: &[Reason] = match found.cause.map(|cause| cause.reason) {
-            Some(Reason::Reset) => &[Reason::Denied, Reason::HostRemoved],
-            Some(Reason::Canceled) => &[Reason::Denied, Reason::HostRemoved, Reason::Canceled],
-            Some(Reason::Unanswered) => &[Reason::Unanswered],
-            _ => &[],
-        };
-        found.is_harmless |= others.clone().any(|flow| {
-            flow.last_call_age < WINDOW
-                && explanations.iter().any(|reason| flow.latest.failed_for(*reason) > 0)
-        });
-        found.among(others)
-    }
-}
-
-impl Targets {
-    fn read(reader: &Reader<'_>, of: &FlowEnd, datacenter: &Str) -> Option<Self> {
-        let of = of.peer.is_local().then_some(of)?;
-        let chain = export_chain(reader, &of.partition, &of.service, datacenter)?;
-        let end = |it: &ChainTarget| {
-            let partition = if it.peer.is_local() { &it.partition } else { &of.partition };
-            let name = peering::target_name(it);
-            folded(&FlowEnd::new(&it.peer, partition, &name.namespace, &name.name))
-        };
-        let is_usable = |FlowEnd { partition, service, peer }: &FlowEnd| {
-            let scope = Scope::peer(partition, peer);
-            let query = mesh_endpoints_query(scope, &service.namespace, &service.name);
-            reader.query_unfiltered(&query).iter().any(|row| gets_calls(row, false))
-        };
-        let with_failover = chain.targets.values().map(end).collect();
-        let mut this = Self { with_failover, ..Self::default() };
-        for resolver in used_resolvers(&chain) {
-            let Some(primary) = chain.targets.get(&resolver.target).map(end) else { continue };
-            let standby = resolver.failover.iter().filter(|_| !is_usable(&primary));
-            let standby = standby.flat_map(|it| &it.targets).filter_map(|id| chain.targets.get(id));
-            let failover = standby.map(end).find(is_usable);
-            this.has_failed_over |= failover.is_some();
-            this.in_use.insert(failover.unwrap_or(primary));
-        }
-        Some(this)
-    }
-}
 
 /// Query for the pairs of services with recent calls, or with calls that a change has ended. Those
 /// with the worst state are first.
@@ -306,6 +105,9 @@ pub struct PairTraffic {
     pub source: Option<String>,
     /// `None` for calls that matched no service.
     pub destination: Option<String>,
+    /// The port that the calls name. A pair has one row for each port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     pub status: Status,
     pub state: FlowState,
     pub summary: String,
@@ -338,12 +140,13 @@ impl PairTraffic {
     /// Returns `None` for a pair without calls.
     fn new(verdict: Verdict<'_>, finding: Option<Finding>) -> Option<Self> {
         let status = verdict.status();
-        let Verdict { pair, assessment: found, .. } = verdict;
+        let Verdict { pair, port, assessment: found, .. } = verdict;
         let (source, destination) = &pair;
         let cause = found.cause.or(found.denial);
         Some(Self {
             source: source.as_ref().map(ToString::to_string),
             destination: destination.as_ref().map(ToString::to_string),
+            port,
             status,
             state: found.state,
             summary: found.summary(),
@@ -364,12 +167,13 @@ impl PairTraffic {
     }
 
     /// Describes a pair without figures, because those of its last calls would look like success.
-    fn ended(pair: Pair, Ended { finding, is_http, last_call_age }: Ended) -> Self {
+    fn ended((pair, port): PairPort, Ended { finding, is_http, last_call_age }: Ended) -> Self {
         let (source, destination) = &pair;
         let is_inbound = source.as_ref().is_some_and(|it| !it.peer.is_local());
         Self {
             source: source.as_ref().map(ToString::to_string),
             destination: destination.as_ref().map(ToString::to_string),
+            port,
             status: finding.status,
             state: FlowState::Idle,
             summary: finding.summary.clone(),
@@ -400,7 +204,8 @@ impl PairTraffic {
         let finding = self.finding.clone().unwrap_or_else(bare);
         let names =
             [&self.source, &self.destination].map(|it| it.as_deref().unwrap_or("(unknown)"));
-        Finding { summary: format!("{}: {}", names.join(" to "), finding.summary), ..finding }
+        let names = ports::label(names.join(" to "), self.port.as_deref());
+        Finding { summary: format!("{names}: {}", finding.summary), ..finding }
     }
 }
 
@@ -430,9 +235,10 @@ impl Query for TrafficQuery {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> TrafficList {
         let all = PairFlows::read(reader, leader, &self.partition, &self.datacenter);
         let selected = all.pairs().filter(|it| self.selects(it));
-        let mut verdicts: Vec<_> = selected.map(|pair| all.verdict(reader, leader, pair)).collect();
+        let mut verdicts: Vec<_> =
+            selected.flat_map(|pair| all.verdicts(reader, leader, pair)).collect();
         let ended = ended::read(reader, leader, self, (&all, &verdicts));
-        verdicts.retain(|it| !ended.contains_key(&it.pair));
+        verdicts.retain(|it| !ended.contains_key(&(it.pair.clone(), it.port.clone())));
         let without_reply = verdicts.iter().filter(|it| it.lacks_peer_reply).count();
         let known =
             verdicts.iter().filter(|it| it.pair.0.is_some() && it.assessment.cause.is_some());
@@ -486,11 +292,11 @@ impl Query for TrafficQuery {
             PairTraffic::new(it, finding)
         });
         let mut pairs: Vec<PairTraffic> = rows.collect();
-        pairs.extend(ended.into_iter().enumerate().map(|(index, (pair, mut it))| {
+        pairs.extend(ended.into_iter().enumerate().map(|(index, (key, mut it))| {
             if index < MAX_EXPLAINED && self.lists_changes {
-                it.finding = with_changes(it.finding, reader, &self.datacenter, &pair);
+                it.finding = with_changes(it.finding, reader, &self.datacenter, &key.0);
             }
-            PairTraffic::ended(pair, it)
+            PairTraffic::ended(key, it)
         }));
         pairs.sort_by_key(|it| std::cmp::Reverse(it.status.severity()));
         pairs.truncate(MAX_PAIRS);
@@ -527,6 +333,8 @@ impl Query for TrafficQuery {
 
 #[cfg(test)]
 mod tests {
+    use model::PeerName;
+
     use super::*;
 
     #[test]
@@ -535,6 +343,7 @@ mod tests {
             let pair = PairTraffic {
                 source: None,
                 destination: None,
+                port: None,
                 status: Status::Broken,
                 state: FlowState::Failing,
                 summary: String::new(),

@@ -12,6 +12,7 @@ mod avoided;
 mod cause;
 mod history;
 mod intent;
+mod share;
 
 use std::time::Duration;
 
@@ -24,12 +25,13 @@ use model::{
     },
 };
 
+use self::share::share;
 pub use self::{
     cause::{Cause, Hop},
     history::{Failures, assess, assess_with},
     intent::{Context, DeniedBy},
 };
-use crate::report::{Code, Finding, Status};
+use crate::report::{Code, Finding, Status, sentence};
 
 /// Maximum difference between the ages that two proxies report for the same call.
 const MAX_SKEW: Duration = Duration::from_secs(5);
@@ -254,24 +256,33 @@ impl Assessment {
     }
 
     pub(crate) fn count_failures(&self) -> Option<String> {
-        let failed = self.latest.failed();
-        let (calls, when) = (self.latest.calls, self.when());
-        let history = self.history().map(|it| format!(" In total: {it}.")).unwrap_or_default();
-        (failed > 0).then(|| format!("{failed} of the latest {calls} calls failed{when}.{history}"))
+        let latest = self.latest_failures()?;
+        let history = self.history().map(|it| format!(" {}", sentence(&it.to_string())));
+        Some(latest + &history.unwrap_or_default())
     }
 
-    /// Makes the count and the start of the failures, if there are any, the effect of `finding`.
+    /// Returns the sentence about the share of the latest calls that failed, if any did.
+    fn latest_failures(&self) -> Option<String> {
+        let failed = self.latest.failed();
+        let part = share(failed, self.latest.calls, "call");
+        (failed > 0).then(|| sentence(&format!("{part} failed{}", self.when())))
+    }
+
+    /// Makes the extent and the start of the failures, if there are any, the effect of `finding`.
     pub(crate) fn with_effect(&self, finding: Finding, now: Timestamp) -> Finding {
-        let Some(undated) = self.count_failures() else { return finding };
+        let Some(latest) = self.latest_failures() else { return finding };
         let Some(Failures { count, start_age, is_intermittent }) = self.failures else {
-            return finding.effect(undated);
+            return finding.effect(latest);
         };
-        let (failed, calls, when) = (self.latest.failed(), self.latest.calls, self.when());
-        let total = count.max(failed);
-        let kind = if is_intermittent { "intermittently" } else { "in total" };
+        // The text output continues the last sentence with "since" and the start.
+        let extent = match count.max(self.latest.failed()) {
+            _ if is_intermittent => "The failures have been intermittent.".to_owned(),
+            1 => "No other call has failed.".to_owned(),
+            total => format!("This has affected {total} calls."),
+        };
         let age = i64::try_from(start_age.as_nanos()).unwrap_or(i64::MAX);
         finding
-            .effect(format!("{failed} of the latest {calls} calls failed{when}, {total} {kind}."))
+            .effect(format!("{latest} {extent}"))
             .since(Timestamp(now.0.saturating_sub(age).max(0)))
     }
 
@@ -305,12 +316,12 @@ impl Assessment {
 
     /// Describes the state and its cause in one line, without the names of the services.
     pub fn summary(&self) -> String {
-        let calls = if self.is_http { "requests" } else { "connections" };
+        let call = if self.is_http { "request" } else { "connection" };
         if self.last_call_age.is_none() {
             return "no recent calls".to_owned();
         }
         let when = self.when();
-        let share = |count: u64| format!("{count} of the latest {} {calls}", self.latest.calls);
+        let share = |count: u64| share(count, self.latest.calls, call);
         if let Some(node) = &self.stale_node {
             return format!("the calls on node {node} are unknown: its reports have stopped");
         }
@@ -319,8 +330,8 @@ impl Assessment {
         }
         if let Some(cause) = self.cause {
             let outcome = match self.latest.failed() {
-                _ if self.is_denied_on_purpose() => format!("a rule rejects the {calls}"),
-                _ if self.is_harmless => format!("stray {calls} failed"),
+                _ if self.is_denied_on_purpose() => format!("a rule rejects the {call}s"),
+                _ if self.is_harmless => format!("stray {call}s failed"),
                 0 => "some attempts failed".to_owned(),
                 failed => format!("{} failed", share(failed)),
             };
@@ -339,7 +350,7 @@ impl Assessment {
             return format!("responses take {current:.1?} instead of {usual:.1?}");
         }
         let denied = if self.denial.is_some() { ", apart from deliberate denials" } else { "" };
-        format!("the latest {calls} succeeded{when}{denied}")
+        format!("the latest {call}s succeeded{when}{denied}")
     }
 
     /// Names the faults that the pair's proxies would not report.

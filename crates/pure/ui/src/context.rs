@@ -83,6 +83,7 @@ impl RenderContext<'_> {
         Switcher::new(self)
     }
 
+    /// Returns the URL of a peer's page, or of the page of `group:NAME`.
     pub(crate) fn peer_url(&self, name: &str, tab: Tab) -> String {
         let path = format!("peers/{}/{}", url::encode_segment(name), tab.path());
         self.href(path.trim_end_matches('/'))
@@ -245,7 +246,10 @@ impl RenderContext<'_> {
             PageKind::Call(_) => "call",
             PageKind::Search { .. } => "search",
             PageKind::Settings => "settings",
-            PageKind::Peers | PageKind::Peer { .. } | PageKind::Exports { .. } => "peers",
+            PageKind::Peers
+            | PageKind::Peer { .. }
+            | PageKind::Group { .. }
+            | PageKind::Exports { .. } => "peers",
             PageKind::Services | PageKind::Service { .. } => "services",
             PageKind::Mesh(ref page) => page.section(),
             PageKind::Nodes | PageKind::Node { .. } => "nodes",

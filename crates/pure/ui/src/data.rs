@@ -11,6 +11,7 @@ mod changes;
 mod config;
 mod entries;
 mod exports;
+mod group;
 mod intentions;
 mod keys;
 mod node;
@@ -46,6 +47,7 @@ pub(crate) use changes::{change_id, matches_search};
 pub(crate) use config::HIDDEN_KEY;
 pub use config::{ConfigData, ConfigDocument, ConfigDraft, ConfigList, ConfigRow};
 pub use exports::{ExportChoice, Exports};
+pub use group::Group;
 pub use intentions::Intentions;
 pub(crate) use keys::parent_folder;
 pub use keys::{FolderContents, KeyRow, KeySelection, Keys};
@@ -66,7 +68,11 @@ pub use service_row::ServiceRow;
 pub(crate) use service_row::external_source;
 pub use sessions::SessionRow;
 pub use tenancies::Tenancies;
-pub use traffic::{Calls, PageTraffic, PairRow, ServiceCalls};
+pub use traffic::{
+    Calls, PageTraffic, PairRow, ServiceCalls,
+    limits::{LimitUse, Limits},
+    peers::{DirectionCalls, MemberCalls, PeerTraffic},
+};
 
 use crate::{
     live::LivePeerings,
@@ -90,6 +96,9 @@ pub struct PageData {
     /// `None` if the page shows no traffic, or if the server's release sends none.
     #[serde(default)]
     pub traffic: Option<PageTraffic>,
+    /// Only the page of a peer or a peer group has it, and release 0.6.0 sends none.
+    #[serde(default)]
+    pub peer_traffic: Option<Box<PeerTraffic>>,
     /// The providers for the login form that replaces a page which the caller cannot read.
     #[serde(default)]
     pub providers: Vec<OidcProvider>,
@@ -133,6 +142,7 @@ pub enum Body {
         name: Str,
     },
     Changes(RecentChanges),
+    Group(Box<Group>),
 }
 
 /// Estimated cache cost of a page's data, in store rows. A page displays a few hundred rows, but
@@ -202,7 +212,7 @@ impl Page {
     ) -> PageData {
         let now = leader.now();
         let partition = self.location.tenancy.partition.clone();
-        let stored = reader.query(&query::PeeringList { partition });
+        let stored = reader.query(&query::PeeringList { partition: partition.clone() });
         let peers: Vec<PeerRow> =
             stored.iter().map(|row| PeerRow::new(&live.overlay(row), now)).collect();
         let not_found =
@@ -237,6 +247,8 @@ impl Page {
                     None => not_found("peer", name),
                 }
             }
+            PageKind::Group { name, .. } => Group::read(reader, &partition, name)
+                .map_or_else(|| not_found("peer group", name), |it| Body::Group(Box::new(it))),
             PageKind::Services => Body::Services(catalog::services(reader, self)),
             PageKind::Service { name } => match Service::read(reader, &self.location, &name.into())
             {
@@ -291,6 +303,10 @@ impl Page {
             data.providers = OidcProvider::list(reader, &self.location.tenancy);
         } else if data.is_found() {
             data.traffic = PageTraffic::read(reader, leader, self);
+            if let Some((totals, pairs)) = PeerTraffic::read(reader, leader, self, &data.body) {
+                data.peer_traffic = Some(Box::new(totals));
+                data.traffic.get_or_insert(pairs);
+            }
         }
         if let Body::Changes(record) = &data.body {
             data.revisions = Revisions::read(reader, self, record);
@@ -332,6 +348,7 @@ impl PageData {
             body,
             permissions: PagePermissions::default(),
             traffic: None,
+            peer_traffic: None,
             providers: Vec::new(),
             revisions: Revisions::default(),
         }

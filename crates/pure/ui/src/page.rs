@@ -8,7 +8,7 @@ mod list;
 mod mesh;
 mod path;
 
-use model::{Str, Tenancy};
+use model::{Str, Tenancy, peering::referenced_group};
 use serde::{Deserialize, Serialize};
 
 pub use self::mesh::MeshPage;
@@ -20,6 +20,9 @@ pub(crate) use list::{LOCAL_CLUSTER, PAGE_SIZE};
 pub use list::{ListOptions, Sort};
 
 use crate::{location::PageLocation, url};
+
+/// The last path segment of a peer group's list of members.
+pub(crate) const MEMBERS_SEGMENT: &str = "members";
 
 /// A parsed page URL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -74,6 +77,11 @@ pub enum PageKind {
     Acl(AclPage),
     Login,
     Changes,
+    /// A peer group, whose `name` has no prefix. Its path is that of the peer `group:NAME`.
+    Group {
+        name: Str,
+        lists_members: bool,
+    },
 }
 
 /// A tab of the peer page.
@@ -128,6 +136,10 @@ impl Page {
             ["search"] => PageKind::Search { includes_keys: true },
             ["settings"] => PageKind::Settings,
             ["peers"] | ["peers", ""] => PageKind::Peers,
+            ["peers", name, rest @ ..] if referenced_group(name).is_some() => PageKind::Group {
+                name: referenced_group(name)?.into(),
+                lists_members: rest.first() == Some(&MEMBERS_SEGMENT),
+            },
             ["peers", name, "export"] => PageKind::Exports { peer: (*name).into() },
             ["peers", name, rest @ ..] => PageKind::Peer {
                 name: (*name).into(),

@@ -94,7 +94,7 @@ impl ReportKind {
             PageKind::Overview => &[Self::Servers, Self::Doctor, Self::Peerings, Self::Hosts],
             PageKind::Services => &[Self::Doctor],
             PageKind::Nodes => &[Self::Servers],
-            PageKind::Peers | PageKind::Peer { .. } => &[Self::Peerings],
+            PageKind::Peers | PageKind::Peer { .. } | PageKind::Group { .. } => &[Self::Peerings],
             PageKind::Call(draft) if draft.is_complete() => &[Self::Call],
             _ => &[],
         };

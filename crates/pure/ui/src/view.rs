@@ -21,6 +21,7 @@ mod findings;
 mod footer;
 mod form_error;
 mod freshness;
+mod group;
 mod hosts;
 mod intentions;
 mod key;
@@ -38,6 +39,7 @@ mod panel;
 mod peer;
 mod peer_dialogs;
 mod peer_terms;
+mod peer_traffic;
 mod peers;
 mod preview;
 mod prose;
@@ -131,6 +133,7 @@ impl PageData {
                 Some(row) => render_template(&peer::View::new(context, row, peer)),
                 None => String::new(),
             },
+            Body::Group(group) => render_template(&group::View::new(context, group)),
             Body::Services(rows) => render_template(&services::View::new(context, rows)),
             Body::Service(service) => render_template(&service::View::new(context, service)),
             Body::Mesh(data) => service_mesh::render(context, data),

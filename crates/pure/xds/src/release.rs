@@ -29,6 +29,8 @@ pub enum Feature {
     UpstreamSpans,
     CallReports,
     HandshakeFailureAttribute,
+    /// Relaying the bytes after a WebSocket request only once the application has accepted it.
+    CheckedUpgrades,
     /// ECDSA certificates with P-384 or P-521 keys.
     LargeCurves,
     /// `ignore_http_11_upgrade`.
@@ -46,6 +48,7 @@ impl Feature {
             Self::JwtFailureStatus | Self::XdsBackoff => Release(1, 26),
             Self::DiscoveredFilters | Self::UpstreamSpans | Self::CallReports => Release(1, 28),
             Self::HandshakeFailureAttribute => Release(1, 29),
+            Self::CheckedUpgrades => Release(1, 31),
             Self::LargeCurves => Release(1, 33),
             Self::IgnoredUpgrades => Release(1, 34),
         }

@@ -17,6 +17,7 @@
 //! reject is never passed on: it is replaced by a configuration that fails closed, with a warning.
 
 mod access_log;
+mod caller_header;
 mod cel;
 mod certificate;
 mod chain_match;

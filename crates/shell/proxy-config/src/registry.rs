@@ -12,7 +12,7 @@ use tokio::sync::watch;
 /// The definition of a local proxy.
 #[derive(Debug)]
 pub struct ProxyRegistration {
-    /// The instance as registered, without central configuration.
+    /// The instance as registered, without central configuration except `caller_header`.
     pub service: Arc<NodeService>,
     pub exposed_checks: Vec<ExposePath>,
     /// Closes when one of the other fields may have changed.

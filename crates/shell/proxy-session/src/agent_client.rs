@@ -37,6 +37,11 @@ impl<'c> AgentClient<'c> {
         serde_json::from_slice(&body).map_err(|error| ApiError::Decode(error.to_string()))
     }
 
+    /// Returns the client with the token that was last accepted.
+    pub(crate) fn transport(&self) -> &dyn Transport {
+        &*self.client
+    }
+
     pub(crate) async fn send(&mut self, request: &ApiRequest<'_>) -> Result<Bytes, ApiError> {
         self.with_current_token(|client| client.send(request)).await
     }

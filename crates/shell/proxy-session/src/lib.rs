@@ -14,6 +14,7 @@ mod acknowledge;
 mod agent_client;
 mod authorizer;
 mod errors;
+mod older_agent;
 mod registration;
 mod reload;
 mod report;

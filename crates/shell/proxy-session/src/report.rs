@@ -123,7 +123,8 @@ mod tests {
         let connect = || -> Result<Box<dyn Transport>, SessionError> {
             Ok(Box::new(FakeAgent(Rc::clone(&received))))
         };
-        let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+        let key =
+            FlowKey { direction: Direction::Inbound, source: None, destination: None, port: None };
         let mut failed = Batch::new(key, true);
         failed.counts.failures.insert(Reason::Reset, 1);
         let mut calls = [Vec::new(), vec![failed]].into_iter();

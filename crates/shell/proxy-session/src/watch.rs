@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::agent_client::AgentClient;
 use crate::errors::{ApiError, LastError};
+use crate::older_agent::OlderAgent;
 use crate::transport::{ApiRequest, Lines};
 
 /// Time after which a silent agent is considered unreachable.
@@ -52,6 +53,7 @@ pub(crate) struct ConfigWatch<'c> {
     pub(crate) is_retired: bool,
     /// `true` while the stream comes from an agent that ignores `is_retired`.
     has_outdated_agent: Arc<AtomicBool>,
+    older_agent: OlderAgent,
     /// Delay before the next attempt.
     backoff: Duration,
     last_error: LastError,
@@ -67,6 +69,8 @@ impl<'c> ConfigWatch<'c> {
         has_outdated_agent: Arc<AtomicBool>,
     ) -> Self {
         let (position, backoff, last_error) = Default::default();
+        let proxy_id = path.split_once("/proxy-config/").map(|(_, id)| id);
+        let older_agent = OlderAgent::new(proxy_id);
         Self {
             client,
             path,
@@ -78,6 +82,7 @@ impl<'c> ConfigWatch<'c> {
             is_configured: false,
             is_retired: false,
             has_outdated_agent,
+            older_agent,
             backoff,
             last_error,
             counters,
@@ -105,7 +110,10 @@ impl<'c> ConfigWatch<'c> {
                     }
                     continue;
                 }
-                Ok(Message::Update(update)) => {
+                Ok(Message::Update(mut update)) => {
+                    if let Some(plan) = &mut update.plan {
+                        self.older_agent.protect(plan);
+                    }
                     (self.has_update, self.backoff) = (true, Duration::ZERO);
                     self.position.1 += 1;
                     self.is_configured = true;
@@ -161,6 +169,10 @@ impl<'c> ConfigWatch<'c> {
     }
 
     async fn read(&mut self) -> Result<Message, ApiError> {
+        // A new stream starts with the whole plan, to which the changed setting then applies.
+        if self.stream.is_some() && self.older_agent.is_read_due() && self.read_setting().await? {
+            self.stream = None;
+        }
         if self.stream.is_none() {
             // Add jitter so that the proxies on one host do not retry in lockstep.
             sleep(jitter(self.backoff, 0.5..1.0, rand::random())).await;
@@ -190,6 +202,8 @@ impl<'c> ConfigWatch<'c> {
         };
         // Ask for deltas. An agent of release 0.3.0 ignores this parameter and sends whole lists.
         let request = request.query("deltas", "1");
+        // Without this, the agent closes the listeners with named ports or `caller_header`.
+        let request = request.query("ports", "1");
         let request = if self.is_configured { request.query("resumed", "1") } else { request };
         let request = if self.is_retired { request.query("retired", "1") } else { request };
         let opening = self.client.with_current_token(|client| client.open_stream(&request));
@@ -197,8 +211,20 @@ impl<'c> ConfigWatch<'c> {
         let stream = stream.map_err(|_| self.interrupted("timed out"))??;
         self.has_outdated_agent
             .store(!stream.has_header(Message::RELOAD_HEADER), Ordering::Relaxed);
+        if stream.has_header(Message::PORTS_HEADER) {
+            self.older_agent.forget();
+        } else {
+            self.read_setting().await?;
+        }
         self.stream = Some(stream);
         Ok(())
+    }
+
+    /// Reads `caller_header` from an older agent. Returns `true` if it has changed.
+    async fn read_setting(&mut self) -> Result<bool, ApiError> {
+        let reading = self.older_agent.read(self.client.transport());
+        let result = timeout(SILENCE_TIMEOUT, reading).await;
+        result.map_err(|_| self.interrupted("timed out"))?
     }
 
     fn interrupted(&self, reason: &str) -> ApiError {
@@ -211,10 +237,15 @@ impl<'c> ConfigWatch<'c> {
 mod tests {
     use std::cell::RefCell;
     use std::future::ready;
+    use std::rc::Rc;
     use std::vec::IntoIter;
 
     use bytes::Bytes;
-    use mesh::plan::{Endpoint, Endpoints, EndpointsQuery, Health};
+    use mesh::plan::{
+        Authorization, Cluster, Discovery, Endpoint, Endpoints, EndpointsQuery, Health, Http,
+        Protocol,
+    };
+    use serde_json::json;
 
     use super::*;
     use crate::errors::SessionError;
@@ -227,7 +258,7 @@ mod tests {
 
     impl Transport for FakeAgent {
         fn send(&self, _: &ApiRequest<'_>) -> Pending<'_, Bytes> {
-            unreachable!("a watch only opens streams")
+            Box::pin(ready(Err(ApiError::Status { code: 404, body: String::new() })))
         }
 
         fn open_stream(&self, request: &ApiRequest<'_>) -> Pending<'_, Box<dyn Lines>> {
@@ -277,6 +308,94 @@ mod tests {
         for (count, position) in [(5, 1), (6, 2), (8, 1), (9, 2)] {
             let Event::Update(received) = watch.next().await else { panic!("no update") };
             assert_eq!((received, watch.position().1), (update(count), position));
+        }
+    }
+
+    /// An agent of 0.6.0 whose streams have one plan and then only heartbeats.
+    struct ReleasedAgent(Rc<RefCell<Option<Value>>>);
+
+    struct Heartbeats(Option<Vec<u8>>);
+
+    impl Transport for ReleasedAgent {
+        fn send(&self, request: &ApiRequest<'_>) -> Pending<'_, Bytes> {
+            assert_eq!(request.path, "/v1/agent/service/web");
+            let registration = |config: &Value| json!({"Proxy": {"Config": config}}).to_string();
+            let body = self.0.borrow().as_ref().map(registration).map(Bytes::from);
+            Box::pin(ready(body.ok_or(ApiError::Status { code: 403, body: String::new() })))
+        }
+
+        fn open_stream(&self, request: &ApiRequest<'_>) -> Pending<'_, Box<dyn Lines>> {
+            assert!(request.query.contains(&("ports", "1")));
+            let line = json!({"Update": {"Plan": released_plan()}}).to_string();
+            let stream: Box<dyn Lines> = Box::new(Heartbeats(Some(line.into_bytes())));
+            Box::pin(ready(Ok(stream)))
+        }
+
+        fn close_idle_connection(&self) {}
+    }
+
+    impl Lines for Heartbeats {
+        fn has_header(&self, _: &str) -> bool {
+            false
+        }
+
+        fn next_line(&mut self, _: usize) -> Pending<'_, Option<Vec<u8>>> {
+            Box::pin(async {
+                if self.0.is_none() {
+                    tokio::time::advance(Message::HEARTBEAT_INTERVAL).await;
+                }
+                Ok(self.0.take().or_else(|| Message::Heartbeat.encode_with_keys().ok()))
+            })
+        }
+    }
+
+    fn released_plan() -> Value {
+        let authorization = Authorization {
+            destination: model::intention::Service::in_default_tenancy("web"),
+            rules: Vec::new(),
+            default: mesh::DefaultPolicy::Explicit(true),
+            jwt_providers: Vec::new(),
+        };
+        let http = Http::new(Protocol::Http, "public".into(), "public".into(), Vec::new());
+        let chain = json!({
+            "Matching": "Any", "Authorization": authorization, "StatPrefix": "public",
+            "Forwarding": {"Http": http},
+        });
+        let listener = json!({
+            "Name": "public", "Address": {"Address": "::", "Port": 1}, "Direction": "Inbound",
+            "FilterChains": [chain], "HandshakeTimeout": Duration::ZERO,
+            "BalancesConnections": false,
+        });
+        let application = Discovery::Application(mesh::ApplicationAddress::Unix("/app".into()));
+        let cluster = Cluster::new("app".into(), application);
+        let trust = mesh::Trust::default();
+        json!({
+            "Kind": "Sidecar", "Service": "web", "Tenancy": model::Tenancy::default(),
+            "Datacenter": "dc1", "Trust": trust, "Tls": {}, "Listeners": [listener],
+            "Clusters": {"local_app": cluster}, "AccessLogs": {}, "Warnings": [],
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn public_listener_is_closed_while_an_older_agent_has_the_caller_header() {
+        serde_json::from_value::<mesh::plan::Plan>(released_plan()).unwrap();
+        let config = Rc::new(RefCell::new(None));
+        let connect = || -> Result<Box<dyn Transport>, SessionError> {
+            Ok(Box::new(ReleasedAgent(Rc::clone(&config))))
+        };
+        let client = AgentClient::new(&connect).unwrap();
+        let path = "/v1/agent/connect/proxy-config/web".to_owned();
+        let mut watch = ConfigWatch::new(client, path, None, Arc::default(), Arc::default());
+        for (registered, is_closed) in [
+            (Some(json!({})), false),
+            (Some(json!({"caller_header": true})), true),
+            (Some(json!({"caller_header": false})), false),
+            (None, false),
+        ] {
+            config.replace(registered);
+            let event = timeout(SILENCE_TIMEOUT, watch.next()).await.unwrap();
+            let Event::Update(Update { plan: Some(plan), .. }) = event else { panic!("{event:?}") };
+            assert_eq!(plan.listeners[0].filter_chains[0].is_closed(), is_closed);
         }
     }
 

@@ -1,6 +1,12 @@
 //! The filter chains of a listener, and the handle through which a connection follows its chain.
 
-use std::{collections::HashMap, future::pending, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    future::pending,
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use ipnet::IpNet;
 use mesh::{
@@ -147,6 +153,11 @@ impl Chain {
         Some(flow)
     }
 
+    /// Returns `true` if the application relies on the proxy to parse every request.
+    pub(crate) fn guards_caller_header(&self) -> bool {
+        self.http.as_ref().is_some_and(|rules| !rules.caller_header.is_ignored())
+    }
+
     /// Returns `true` if a connection that `other` accepted was set up as this chain requires.
     fn has_same_tls_mode(&self, other: &Self) -> bool {
         let kind = |chain: &Self| chain.config.tls.as_ref().map(std::mem::discriminant);
@@ -160,14 +171,64 @@ pub(crate) struct ChainKey {
     /// In lowercase.
     pub(crate) server_name: Option<String>,
     pub(crate) source: Option<IpAddr>,
+    /// The named port that the ClientHello selects.
+    pub(crate) port: Option<Str>,
 }
 
-/// The filter chains of one listener, indexed by their matches.
+/// Filter chains, indexed by their matches.
 #[derive(Debug, Default)]
-pub(crate) struct ChainTable {
+struct ChainIndex {
     by_server_name: HashMap<Str, Arc<Chain>>,
     by_source: Vec<(IpNet, Arc<Chain>)>,
     fallback: Option<Arc<Chain>>,
+}
+
+impl ChainIndex {
+    /// Returns the chain that a new one with `matching` replaces.
+    fn predecessor(&self, matching: &ChainMatch) -> Option<&Arc<Chain>> {
+        match matching {
+            ChainMatch::Any => self.fallback.as_ref(),
+            ChainMatch::ServerNames(names) => self.by_server_name.get(names.first()?),
+            _ => {
+                let mut chains = self.by_source.iter().map(|(.., chain)| chain);
+                chains.find(|chain| chain.config.matching == *matching)
+            }
+        }
+    }
+
+    fn insert(&mut self, chain: &Arc<Chain>) {
+        match &chain.config.matching {
+            ChainMatch::Any => self.fallback = Some(Arc::clone(chain)),
+            ChainMatch::ServerNames(names) => {
+                let entries = names.iter().map(|name| (name.clone(), Arc::clone(chain)));
+                self.by_server_name.extend(entries);
+            }
+            ChainMatch::Source(networks) => {
+                let networks = networks.iter().flat_map(|(ip, bits)| IpNet::new(*ip, *bits));
+                self.by_source.extend(networks.map(|network| (network, Arc::clone(chain))));
+            }
+            // `mesh::builtin::unsupported` reports the matches of redirected connections.
+            _ => {}
+        }
+    }
+
+    fn find(&self, key: &ChainKey) -> Option<&Arc<Chain>> {
+        let by_name = || self.by_server_name.get(key.server_name.as_deref()?);
+        let by_source = || {
+            let source = key.source?.to_canonical();
+            let matching = self.by_source.iter().filter(|(network, _)| network.contains(&source));
+            matching.max_by_key(|(network, _)| network.prefix_len()).map(|(_, chain)| chain)
+        };
+        by_name().or_else(by_source).or(self.fallback.as_ref())
+    }
+}
+
+/// The filter chains of one listener.
+#[derive(Debug, Default)]
+pub(crate) struct ChainTable {
+    /// The chains without a named port.
+    unnamed: ChainIndex,
+    by_port: BTreeMap<Str, ChainIndex>,
     pub(crate) handshake_timeout: Duration,
     pub(crate) unmatched_flow: Option<FlowSpec>,
 }
@@ -187,41 +248,42 @@ impl ChainTable {
             ..Self::default()
         };
         for config in &listener.filter_chains {
-            let build = |previous| Chain::new(plan, listener, config, leaves, stats, previous);
-            match &config.matching {
-                ChainMatch::Any => next.fallback = Some(build(self.fallback.as_ref())),
-                ChainMatch::ServerNames(names) => {
-                    let chain = build(names.first().and_then(|name| self.by_server_name.get(name)));
-                    let entries = names.iter().map(|name| (name.clone(), Arc::clone(&chain)));
-                    next.by_server_name.extend(entries);
+            let (old, new) = match &config.port {
+                Some(port) => {
+                    (self.by_port.get(port), next.by_port.entry(port.clone()).or_default())
                 }
-                ChainMatch::Source(networks) => {
-                    let mut chains = self.by_source.iter().map(|(.., chain)| chain);
-                    let chain = build(chains.find(|old| old.config.matching == config.matching));
-                    let networks = networks.iter().flat_map(|(ip, bits)| IpNet::new(*ip, *bits));
-                    next.by_source.extend(networks.map(|network| (network, Arc::clone(&chain))));
-                }
-                // `mesh::builtin::unsupported` reports the matches of redirected connections.
-                _ => {}
-            }
+                None => (Some(&self.unnamed), &mut next.unnamed),
+            };
+            let previous = old.and_then(|index| index.predecessor(&config.matching));
+            new.insert(&Chain::new(plan, listener, config, leaves, stats, previous));
         }
         next
     }
 
     /// Returns `true` if the ClientHello must be read first. A gateway without exports has no chain
     /// and reads it all the same, which distinguishes a misdirected call from a health check.
-    pub(crate) fn needs_server_name(&self) -> bool {
-        !self.by_server_name.is_empty() || (self.by_source.is_empty() && self.fallback.is_none())
+    pub(crate) fn needs_client_hello(&self) -> bool {
+        let ChainIndex { by_server_name, by_source, fallback } = &self.unnamed;
+        !by_server_name.is_empty()
+            || !self.by_port.is_empty()
+            || (by_source.is_empty() && fallback.is_none())
     }
 
     pub(crate) fn find(&self, key: &ChainKey) -> Option<&Arc<Chain>> {
-        let by_name = || self.by_server_name.get(key.server_name.as_deref()?);
-        let by_source = || {
-            let source = key.source?.to_canonical();
-            let matching = self.by_source.iter().filter(|(network, _)| network.contains(&source));
-            matching.max_by_key(|(network, _)| network.prefix_len()).map(|(_, chain)| chain)
+        let chain = self.find_default(key)?;
+        // A chain that passes TLS through leaves the port to the proxy that terminates it.
+        let Some(port) = key.port.as_ref().filter(|_| chain.config.tls.is_some()) else {
+            return Some(chain);
         };
-        by_name().or_else(by_source).or(self.fallback.as_ref())
+        let named = self.by_port.get(port).and_then(|index| index.find(key));
+        // A closed chain serves nothing, and its reason explains why the port is missing too.
+        let closed = chain.closed.is_some().then_some(chain);
+        named.filter(|it| it.config.matching == chain.config.matching).or(closed)
+    }
+
+    /// Returns the chain that would serve the connection if it selected no port.
+    pub(crate) fn find_default(&self, key: &ChainKey) -> Option<&Arc<Chain>> {
+        self.unnamed.find(key)
     }
 }
 

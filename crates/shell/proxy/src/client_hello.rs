@@ -1,8 +1,9 @@
-//! Reads the server name of a TLS ClientHello without answering it, and writes that of a probe.
+//! Reads the server name and port of a TLS ClientHello without answering it, and writes a probe's.
 
 use std::{io, sync::Arc};
 
 use connector::gateway_report::ReportRequest;
+use model::Str;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName,
     server::Acceptor,
@@ -17,6 +18,15 @@ const READ_SIZE: usize = 2048;
 const PROBE_PROTOCOL: &[u8] = b"consul-probe";
 /// A gateway's response to a probe: the TLS alert `close_notify`.
 pub(crate) const PROBE_RESPONSE: &[u8] = &[0x15, 3, 3, 0, 2, 1, 0];
+/// The response to the selection of an unknown port: the TLS alert `no_application_protocol`.
+pub(crate) const UNKNOWN_PORT_RESPONSE: &[u8] = &[0x15, 3, 3, 0, 2, 2, 120];
+
+/// Returns the named port that a client selects. An invalid name is returned as the empty one,
+/// which no chain has, so that it cannot reach a log.
+pub(crate) fn selected_port(hello: &rustls::server::ClientHello<'_>) -> Option<Str> {
+    let name = str::from_utf8(pki::selected_port(hello)?).ok();
+    Some(name.filter(|name| model::mesh::port::is_valid_name(name)).unwrap_or_default().into())
+}
 
 /// Returns the ClientHello of a probe.
 pub(crate) fn probe(name: ServerName<'static>) -> io::Result<Vec<u8>> {
@@ -40,6 +50,7 @@ pub(crate) struct ClientHello {
     pub(crate) bytes: Vec<u8>,
     /// In lowercase. `None` if the client sent no name, or no valid ClientHello within the limit.
     pub(crate) server_name: Option<String>,
+    pub(crate) port: Option<Str>,
     pub(crate) report: Option<ReportRequest>,
     pub(crate) is_probe: bool,
 }
@@ -70,7 +81,8 @@ impl ClientHello {
                 let report =
                     hello.alpn().and_then(|mut it| it.find_map(ReportRequest::from_protocol));
                 let is_probe = hello.alpn().and_then(|mut it| it.next()) == Some(PROBE_PROTOCOL);
-                return Ok(Self { bytes, server_name, report, is_probe });
+                let port = selected_port(&hello);
+                return Ok(Self { bytes, server_name, port, report, is_probe });
             }
         }
         Ok(Self { bytes, ..Self::default() })

@@ -51,7 +51,8 @@ pub(crate) fn build(plan: &Plan, leaves: &Leaves, slots: &Slots, previous: &Clus
     });
     let members: HashSet<&Str> = members.collect();
     let build_one = |(name, config): (&Str, &plan::Cluster)| {
-        let tls = config.tls.as_ref().map(|tls| ClientTls::new(plan, tls, leaves));
+        let tls =
+            config.tls.as_ref().map(|tls| ClientTls::new(plan, tls, config.port.clone(), leaves));
         let previous = previous.get(name);
         if let Some(same) = previous.filter(|old| old.config == *config && old.tls == tls) {
             return (name.clone(), Arc::clone(same));

@@ -179,7 +179,7 @@ impl Dialer {
             }
             Ok(Err(error)) => {
                 *report = Some(connector::gateway_report::Report::of_dial(&error));
-                (reason_of(&error), pki::describe_handshake_error(&error))
+                (reason_of(&error), describe_failure(target, &error))
             }
             Err(_) => (Reason::ConnectTimeout, format!("timed out after {limit:?}")),
         };
@@ -216,10 +216,27 @@ impl Dialer {
     }
 }
 
+fn describe_failure(target: &Target, error: &io::Error) -> String {
+    match &target.config().port {
+        Some(port) if pki::is_unknown_port(error) => format!(
+            "its proxy does not offer the port {port:?}: correct the name, or list the port at all \
+             of its sidecars"
+        ),
+        // Envoy closes such a connection without an alert.
+        Some(port) if reason_of(error) == Reason::Reset => {
+            format!("{error}; check that its sidecars list the port {port:?}")
+        }
+        _ => pki::describe_handshake_error(error),
+    }
+}
+
 async fn open(target: &Target, routes: &Routes, removals: &Arc<Removals>) -> io::Result<Stream> {
     let socket = routes.connect(target).await?;
     let traffic = &target.stats().traffic;
     let Some(tls) = &target.cluster.tls else {
+        if let Some(port) = &target.config().port {
+            pki::require_port(port, None)?;
+        }
         return Ok(Stream::plain(socket, Vec::new(), traffic));
     };
     let connector = TlsConnector::from(tls.config().map_err(io::Error::other)?);
@@ -228,6 +245,12 @@ async fn open(target: &Target, routes: &Routes, removals: &Arc<Removals>) -> io:
         socket.enable_reset_on_drop();
     }
     let stream = connector.connect(tls.server_name(), ReadAhead::new(socket, &[])).await?;
+    if let Some(port) = &target.config().port {
+        // After a clean close, the default port would take the connection for an empty request.
+        let (transport, session) = stream.get_ref();
+        pki::require_port(port, session.alpn_protocol())
+            .inspect_err(|_| transport.get_ref().enable_reset_on_drop())?;
+    }
     let issuers = || match &target.config().tls {
         Some(UpstreamTls::Mutual { peer, .. }) => vec![peer.clone()],
         _ => Vec::new(),

@@ -2,7 +2,7 @@
 
 use mesh::{
     Trust,
-    plan::{ClientCertHeader, DownstreamTls, FilterChain, Forwarding},
+    plan::{CallerHeader, ClientCertHeader, DownstreamTls, FilterChain, Forwarding},
     request::{Authorizer, Normalizer, Router, opaque_cluster},
 };
 use model::Str;
@@ -17,6 +17,7 @@ pub(crate) struct HttpRules {
     pub(crate) authorizer: Option<Authorizer>,
     pub(crate) router: Router,
     pub(crate) client_cert_header: ClientCertHeader,
+    pub(crate) caller_header: CallerHeader,
     pub(crate) is_tls: bool,
     /// The destination of connections that do not carry HTTP; `None` if they are rejected.
     pub(crate) opaque_cluster: Option<Str>,
@@ -41,6 +42,7 @@ impl HttpRules {
                 .then(|| Authorizer::new(config.authorization.clone(), trust.clone())),
             router: Router::new(http),
             client_cert_header: http.client_cert_header,
+            caller_header: http.caller_header,
             is_tls: config.tls.is_some(),
             opaque_cluster: opaque_cluster(config).cloned(),
         })

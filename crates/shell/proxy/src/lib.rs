@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! accept ──► ClientHello ──► filter chain ──► TLS ─┬─ TCP: authorize ──► dial ──► relay
-//!            (if chains have server names)         └─ HTTP: authorize and route each request
+//!            (if chains have names or ports)       └─ HTTP: authorize and route each request
 //! ```
 //!
 //! If one end of a relayed connection fails, the other end is reset, so that a truncated stream is

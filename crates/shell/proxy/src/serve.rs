@@ -17,22 +17,22 @@ use mesh::{
     plan::{ChainMatch, Forwarding, HOST_WAS_REMOVED},
 };
 use model::mesh::traffic::Reason;
-use rustls::pki_types::CertificateDer;
+use rustls::{pki_types::CertificateDer, server::Acceptor};
 use tokio::{
     io::AsyncWriteExt,
     sync::watch,
     time::{Instant, timeout},
 };
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 
 use self::{
-    failure::{SetupFailure, unmatched_failure},
+    failure::{SetupFailure, reject_port, unmatched_failure},
     intentions::{authorize_by_plan, tcp_destination, wait_for_revocation},
 };
 use crate::{
     authorizer::Authority,
     chain::{Chain, ChainHandle, ChainKey, ChainTable},
-    client_hello::{ClientHello, PROBE_RESPONSE},
+    client_hello::{ClientHello, PROBE_RESPONSE, selected_port},
     clients::{Client, ClientLimiter, HandshakePermit},
     connection::{CloseReason, ConnectionContext, poll_when_woken},
     dialer::{DialError, Dialer, Selection, Upstream},
@@ -101,11 +101,11 @@ impl Server {
     /// Spawns a task for an accepted connection, unless the client is over its limit.
     pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming) {
         incoming.stats.accepted.increment();
-        let key = ChainKey { server_name: None, source: incoming.from.map(|from| from.ip()) };
+        let key = ChainKey { source: incoming.from.map(|from| from.ip()), ..ChainKey::default() };
         // The application's own connections have no handshake, and no limit per address.
         let has_handshake = {
             let table = incoming.table.borrow();
-            table.needs_server_name() || table.find(&key).is_some_and(|chain| chain.tls.is_some())
+            table.needs_client_hello() || table.find(&key).is_some_and(|chain| chain.tls.is_some())
         };
         let permit = match incoming.from.filter(|_| has_handshake) {
             None => None,
@@ -265,7 +265,7 @@ impl Server {
         flow: &mut Option<FlowSpec>,
     ) -> Result<Downstream, SetupFailure> {
         let Incoming { mut socket, table, stats, from, site: caller } = incoming;
-        let needs_hello = table.borrow().needs_server_name();
+        let needs_hello = table.borrow().needs_client_hello();
         let hello = if needs_hello {
             ClientHello::read(&mut socket).await?
         } else {
@@ -280,7 +280,7 @@ impl Server {
             Box::pin(site.accept(socket, &hello.bytes, from, stats, on_stream)).await?;
             return Err(SetupFailure::NoCall);
         }
-        let key = ChainKey { server_name: hello.server_name, ..key };
+        let key = ChainKey { server_name: hello.server_name, port: hello.port, ..key };
         let is_in_reach = caller.is_none_or(|site| site.is_exported(key.server_name.as_deref()));
         let found = table.borrow().find(&key).filter(|_| is_in_reach).cloned();
         if hello.is_probe {
@@ -289,6 +289,14 @@ impl Server {
                 socket.shutdown().await?;
             }
             return Err(SetupFailure::NoCall);
+        }
+        if let (None, Some(port)) = (&found, &key.port) {
+            // The client is not yet authenticated, so its choice of a port must not create a flow.
+            let default = table.borrow().find_default(&key).filter(|_| is_in_reach).cloned();
+            if let Some(default) = default {
+                flow.clone_from(&default.flow);
+                return Err(reject_port(&mut socket, port).await);
+            }
         }
         *flow = match &found {
             Some(chain) => chain.flow.clone(),
@@ -307,8 +315,15 @@ impl Server {
         let (stream, certificates, uri) = match &chain.tls {
             None => (Stream::plain(socket, hello.bytes, &stats.traffic), Vec::new(), None),
             Some(tls) => {
-                let acceptor = TlsAcceptor::from(tls.config().map_err(SetupFailure::Handshake)?);
-                let stream = acceptor.accept(ReadAhead::new(socket, &hello.bytes)).await?;
+                let config = tls.config().map_err(SetupFailure::Handshake)?;
+                let transport = ReadAhead::new(socket, &hello.bytes);
+                let mut start = LazyConfigAcceptor::new(Acceptor::default(), transport).await?;
+                // A listener without ports has not read the ClientHello to choose its chain.
+                let port = selected_port(&start.client_hello());
+                if port != chain.config.port {
+                    return Err(reject_port(&mut start.io, &port.unwrap_or_default()).await);
+                }
+                let stream = start.into_stream(config).await?;
                 let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
                 let certificates = certificates.to_vec();
                 let uri = pki::leaf_uri(&certificates);

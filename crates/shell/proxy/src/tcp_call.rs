@@ -390,7 +390,12 @@ mod tests {
         const ALERT_BYTES: u64 = 24;
         for passes_tls_through in [true, false] {
             let flows = Flows::default();
-            let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+            let key = FlowKey {
+                direction: Direction::Inbound,
+                source: None,
+                destination: None,
+                port: None,
+            };
             let flow = flows.get(FlowSpec { key, is_http: false, reaches_application: false });
             let endpoint = ApplicationAddress::Tcp(HostPort { address: "db".into(), port: 1 });
             let mut call = TcpCall::connected(flow, &endpoint, Instant::now());
@@ -420,7 +425,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_way_connection_is_reported_only_after_a_failure() {
         let flows = Flows::default();
-        let key = FlowKey { direction: Direction::Outbound, source: None, destination: None };
+        let key =
+            FlowKey { direction: Direction::Outbound, source: None, destination: None, port: None };
         let spec = FlowSpec { key, is_http: false, reaches_application: false };
         let endpoint = ApplicationAddress::Tcp(HostPort { address: "log".into(), port: 1 });
         let take = || flows.take().batches.pop().map(|it| (it.counts.calls, it.one_way_age));
@@ -445,7 +451,8 @@ mod tests {
     async fn busy_connection_has_no_timer_and_its_stall_still_shows() {
         const ROUNDS: u64 = 100;
         let flows = Flows::default();
-        let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+        let key =
+            FlowKey { direction: Direction::Inbound, source: None, destination: None, port: None };
         let flow = flows.get(FlowSpec { key, is_http: false, reaches_application: false });
         let endpoint = ApplicationAddress::Tcp(HostPort { address: "db".into(), port: 1 });
         let mut call = TcpCall::connected(flow, &endpoint, Instant::now());

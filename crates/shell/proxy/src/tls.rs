@@ -78,7 +78,8 @@ impl ServerTls {
         };
         // A gateway names the caller in a header, so only HTTP authorization can admit its calls.
         let accepts_local_gateway = !alpn.is_empty() && chain.authorization.is_some();
-        let options = TlsOptions { parameters, alpn, accepts_local_gateway };
+        let options =
+            TlsOptions { parameters, alpn, port: chain.port.clone(), accepts_local_gateway };
         Some(Self { leaf: leaf.cloned(), clients, options, built: LazyConfig::new() })
     }
 
@@ -109,7 +110,7 @@ pub(crate) struct ClientTls {
 }
 
 impl ClientTls {
-    pub(crate) fn new(plan: &Plan, tls: &UpstreamTls, leaves: &Leaves) -> Self {
+    pub(crate) fn new(plan: &Plan, tls: &UpstreamTls, port: Option<Str>, leaves: &Leaves) -> Self {
         let (credentials, sni, spiffe_ids) = match tls {
             UpstreamTls::Mutual { identity, peer, sni, spiffe_ids } => {
                 let bundle = plan.trust.upstream_bundle(peer);
@@ -124,7 +125,7 @@ impl ClientTls {
         };
         let credentials = credentials.map_err(str::to_owned);
         let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
-        let options = TlsOptions { parameters, ..TlsOptions::default() };
+        let options = TlsOptions { parameters, port, ..TlsOptions::default() };
         Self { credentials, sni: sni.clone(), spiffe_ids, options, built: LazyConfig::new() }
     }
 

@@ -108,6 +108,7 @@ pub(super) fn chain(stat_prefix: &str, forwarding: Forwarding) -> FilterChain {
         max_rate: None,
         required_names: Vec::new(),
         forwarding,
+        port: None,
     }
 }
 

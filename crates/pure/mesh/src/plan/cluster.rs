@@ -24,6 +24,10 @@ pub struct Cluster {
     pub protocol: Protocol,
     /// TLS that the proxy originates. With `None`, the proxy forwards the bytes unchanged.
     pub tls: Option<UpstreamTls>,
+    /// The [named port](model::mesh::port) that the handshake must select. Requires
+    /// [`UpstreamTls::Mutual`], unless the cluster is static and has no endpoints.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     /// Timeout for connecting to an endpoint, including the TLS handshake.
     pub connect_timeout: Duration,
     /// `false` if `connect_timeout` is a default, so that the built-in proxy may fail over sooner.
@@ -122,6 +126,7 @@ impl Cluster {
             discovery,
             protocol: Protocol::Tcp,
             tls: None,
+            port: None,
             connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
             is_timeout_configured: false,
             has_terminating_gateway: false,

@@ -19,6 +19,10 @@ pub struct Destinations {
     pub hosts: BTreeMap<Str, FlowEnd>,
     /// Destinations keyed by cluster name. The fallback if no filter chain or virtual host matches.
     pub clusters: BTreeMap<Str, FlowEnd>,
+    /// The named port of each filter chain that serves or calls one, keyed by its `stat_prefix`,
+    /// which no chain for another port shares.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ports: BTreeMap<Str, Str>,
 }
 
 impl Destinations {

@@ -27,6 +27,10 @@ pub enum EndpointsQuery {
     Prepared { partition: Str, query: Str, scope: Scope, namespace: Str, name: ServiceName },
     /// The gRPC TLS ports of the local servers.
     Servers,
+    /// The result of [`Self::Connect`] with only the proxies that list `port`. With
+    /// `through_gateways`, that of [`Self::LocalGateways`], provided that all imported instances
+    /// list it, because the gateway chooses among them.
+    NamedPort { scope: Scope, namespace: Str, name: ServiceName, port: Str, through_gateways: bool },
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -186,4 +190,9 @@ pub enum UpstreamError {
     /// All instances are critical.
     #[error("none of its instances is healthy")]
     Unhealthy,
+    /// The service has instances, but none that can be called lists the upstream's port.
+    #[error(
+        "it does not offer that port: correct the name, or list the port at all of its sidecars"
+    )]
+    UnknownPort,
 }

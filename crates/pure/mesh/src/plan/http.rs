@@ -23,6 +23,8 @@ pub struct Http {
     pub route_name: Str,
     pub virtual_hosts: Vec<VirtualHost>,
     pub client_cert_header: ClientCertHeader,
+    #[serde(default, skip_serializing_if = "CallerHeader::is_ignored")]
+    pub caller_header: CallerHeader,
     /// Applied before intentions and routes see a request. `None` leaves requests as they are.
     pub normalization: Option<RequestNormalization>,
     /// `envoy_listener_tracing_json`.
@@ -49,6 +51,25 @@ pub enum ClientCertHeader {
     SanitizeSet,
     /// Appends the client's certificate.
     AppendForward,
+}
+
+/// Treatment of [`model::mesh::caller_header::NAME`] in the forwarded request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CallerHeader {
+    /// Forwards it like any other header.
+    #[default]
+    Ignore,
+    /// Removes it in any spelling, also from trailers. Nothing is relayed unparsed.
+    Remove,
+    /// Like `Remove`, and then sets it to the identity that the intention check used. Only for the
+    /// built-in proxy.
+    Set,
+}
+
+impl CallerHeader {
+    pub const fn is_ignored(&self) -> bool {
+        matches!(self, Self::Ignore)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,6 +155,7 @@ impl Http {
             route_name,
             virtual_hosts: vec![host],
             client_cert_header: ClientCertHeader::Sanitize,
+            caller_header: CallerHeader::Ignore,
             normalization: None,
             tracing_json: None,
             max_request_headers_kb: None,

@@ -21,6 +21,7 @@ pub struct Listener {
     pub address: BindAddress,
     pub direction: Direction,
     /// The most specific match applies. A connection that matches no chain is closed.
+    #[serde(serialize_with = "super::wire_chain::serialize_all")]
     pub filter_chains: Vec<FilterChain>,
     /// Maximum time for the ClientHello and the TLS handshake.
     pub handshake_timeout: Duration,
@@ -40,6 +41,10 @@ pub enum Direction {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilterChain {
     pub matching: ChainMatch,
+    /// The [named port](model::mesh::port) that the ClientHello must select. Such a chain always
+    /// follows one with the same `matching` and no port, which serves the callers that select none.
+    /// A connection that selects any other port of that `matching` is closed.
+    pub port: Option<Str>,
     /// `None` forwards the bytes as they arrive, whether or not they are encrypted.
     pub tls: Option<DownstreamTls>,
     /// Requires [`DownstreamTls::Mutual`].
@@ -55,10 +60,15 @@ pub struct FilterChain {
 }
 
 impl FilterChain {
+    pub const fn is_closed(&self) -> bool {
+        matches!(self.forwarding, Forwarding::Closed { .. })
+    }
+
     /// Returns a chain that matches every connection, without TLS or authorization.
     pub(crate) const fn plaintext(stat_prefix: Str, forwarding: Forwarding) -> Self {
         Self {
             matching: ChainMatch::Any,
+            port: None,
             tls: None,
             authorization: None,
             stat_prefix,

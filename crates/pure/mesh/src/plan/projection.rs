@@ -7,6 +7,7 @@ use model::{
     CheckServiceNode, CheckStatus, ServiceKind, ServiceName, Str,
     acl::Authorizer,
     catalog::{Locality, PeerMeta, selectors::InstanceFilter},
+    mesh::port,
     prepared_query::PreparedQueryService,
 };
 use state::{
@@ -75,6 +76,8 @@ pub(crate) struct Selection {
     pub(crate) filter: Str,
     pub(crate) only_passing: bool,
     pub(crate) prepared: Option<PreparedQueryService>,
+    /// If set, the proxies that do not list this port are omitted.
+    pub(crate) port: Option<Str>,
     /// If set, instances whose service name differs from this one in case are omitted.
     pub(crate) exact_name: Option<ServiceName>,
     /// `true` if the service behind the terminating gateways has no healthy instance. The gateways
@@ -87,6 +90,8 @@ pub(crate) struct Selection {
 pub(crate) struct Counts {
     pub(crate) exact_spellings: isize,
     pub(crate) terminating_gateways: isize,
+    /// The instances that do not list the selected port, if there is one.
+    without_port: isize,
 }
 
 /// Address, port, health, weight and locality. Of the instances at one address and port, the first
@@ -120,15 +125,20 @@ impl Projection {
         self.instances.as_ref().is_some_and(|set| set.hidden_count() > 0)
     }
 
+    pub(crate) const fn has_instance_without_port(&self) -> bool {
+        self.counts.without_port > 0
+    }
+
     /// Reads `lookup` again and returns its endpoints, or `None` if the filter is invalid or too
     /// costly.
     ///
-    /// Every call must have the same lookup and filter, because only the instances that changed are
-    /// evaluated.
+    /// Every call must have the same lookup, port and filter, because only the instances that
+    /// changed are evaluated.
     pub(crate) fn update(
         &mut self,
         reader: &Reader<'_>,
         lookup: &ServiceQuery,
+        port: Option<&str>,
         select: impl FnOnce(Counts) -> Selection,
     ) -> Option<EndpointList> {
         let current = state::query::dialable_instances(reader, lookup, self.instances.as_ref());
@@ -139,8 +149,8 @@ impl Projection {
         };
         let removed = || changes.iter().filter_map(|(old, _)| *old);
         let added = || changes.iter().filter_map(|(_, new)| *new);
-        removed().for_each(|old| self.counts.add(old, lookup, -1));
-        added().for_each(|new| self.counts.add(new, lookup, 1));
+        removed().for_each(|old| self.counts.add(old, lookup, port, -1));
+        added().for_each(|new| self.counts.add(new, lookup, port, 1));
 
         let earlier = mem::replace(&mut self.selection, select(self.counts));
         let text = &self.selection.filter;
@@ -169,8 +179,19 @@ impl Projection {
 }
 
 impl Counts {
-    fn add(&mut self, instance: &CheckServiceNode, lookup: &ServiceQuery, amount: isize) {
-        let is_usable = lookup.scope.is_local() || peer_meta(instance).is_some();
+    fn add(
+        &mut self,
+        instance: &CheckServiceNode,
+        lookup: &ServiceQuery,
+        port: Option<&str>,
+        amount: isize,
+    ) {
+        let is_imported = !lookup.scope.is_local();
+        let is_usable = !is_imported || peer_meta(instance).is_some();
+        if is_usable && port.is_some_and(|it| !port::is_listed(&instance.service, is_imported, it))
+        {
+            self.without_port += amount;
+        }
         if is_usable && *spelling::of_instance(instance) == lookup.name {
             self.exact_spellings += amount;
         }
@@ -188,7 +209,9 @@ impl Selection {
         filter: Option<&InstanceFilter>,
     ) -> Option<Result<Endpoint, TooCostly>> {
         let spelled = spelling::of_instance(instance);
+        let lists = |name: &Str| port::is_listed(&instance.service, self.is_imported, name);
         if (self.is_imported && peer_meta(instance).is_none())
+            || !self.port.as_ref().is_none_or(lists)
             || self.exact_name.as_ref().is_some_and(|name| spelled != name && spelled.matches(name))
             || self.prepared.as_ref().is_some_and(|it| !matches_criteria(instance, it))
         {

@@ -112,6 +112,7 @@ mod tests {
             peers: peers.map(|(name, domain)| (name.into(), bundle(name, domain))).into(),
             callers: peers.map(|(name, _)| name.into()).into(),
             datacenters: [("".into(), "dc1".into()), ("clone".into(), "dc2".into())].into(),
+            ..Trust::default()
         };
         for (uri, expected) in [
             ("spiffe://H.consul/ns/default/dc/dc1/svc/web", &[""][..]),

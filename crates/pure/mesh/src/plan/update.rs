@@ -183,6 +183,8 @@ fn expose<S: Serializer>(key: &Secret<String>, serializer: S) -> Result<S::Ok, S
 impl Message {
     /// Response header of a stream whose agent tells a retired process from the active one.
     pub const RELOAD_HEADER: &str = "x-consul-proxy-reload";
+    /// Response header of a stream whose agent applies named ports and `caller_header`.
+    pub const PORTS_HEADER: &str = "x-consul-proxy-ports";
     pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
     /// Maximum length of a line that a receiver must accept, in bytes.
     pub const MAX_BYTES: usize = 64 << 20;

@@ -37,6 +37,8 @@ pub(super) struct Builder<'r> {
     pub(super) is_built_in: bool,
     /// Set for a sidecar that the built-in proxy runs.
     pub(super) is_built_in_sidecar: bool,
+    /// [`super::PlanQuery::supports_named_ports`].
+    pub(super) supports_named_ports: bool,
     /// `require_close_notify`, for a site's clusters of imported services.
     pub(super) requires_close_notify: bool,
     /// `envoy_http2_keepalive`. Never set for the built-in proxy.
@@ -84,6 +86,7 @@ impl<'r> Builder<'r> {
             default,
             is_built_in,
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
+            supports_named_ports: false,
             requires_close_notify: false,
             allows_keepalive: false,
             tracing_json: None,
@@ -156,6 +159,13 @@ impl<'r> Builder<'r> {
     ) {
         if let Some(destinations) = &mut self.plan.destinations {
             table(destinations).entry(name.clone()).or_insert(service);
+        }
+    }
+
+    /// Records that the calls through the filter chain with `stat_prefix` are for a named port.
+    pub(super) fn count_port(&mut self, stat_prefix: &Str, port: &Str) {
+        if let Some(destinations) = &mut self.plan.destinations {
+            destinations.ports.insert(stat_prefix.clone(), port.clone());
         }
     }
 

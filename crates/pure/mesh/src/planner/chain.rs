@@ -315,6 +315,6 @@ pub(super) fn apply_destination(route: &mut Route, destination: &RouteDestinatio
 }
 
 /// Converts a timeout of a config entry, in which zero is unset and a negative value disables it.
-fn route_timeout(nanoseconds: i64) -> Option<Duration> {
+pub(super) fn route_timeout(nanoseconds: i64) -> Option<Duration> {
     (nanoseconds != 0).then(|| Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(0)))
 }

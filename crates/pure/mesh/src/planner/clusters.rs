@@ -233,7 +233,8 @@ impl Builder<'_> {
             Discovery::Query(
                 EndpointsQuery::Connect { scope, .. }
                 | EndpointsQuery::LocalGateways { scope, .. }
-                | EndpointsQuery::Prepared { scope, .. },
+                | EndpointsQuery::Prepared { scope, .. }
+                | EndpointsQuery::NamedPort { scope, .. },
             ) => self.reader.is_disconnected(scope),
             _ => false,
         }

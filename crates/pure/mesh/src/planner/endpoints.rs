@@ -57,14 +57,15 @@ impl Query for EndpointsQuery {
     fn is_fully_visible(&self, output: &Endpoints, authorizer: &Authorizer) -> bool {
         let required = match self {
             Self::Connect { scope, namespace, name, .. }
-            | Self::Prepared { scope, namespace, name, .. } => {
+            | Self::Prepared { scope, namespace, name, .. }
+            | Self::NamedPort { scope, namespace, name, through_gateways: false, .. } => {
                 let lookup = lookup(scope, namespace, name, true);
                 state::query::StoreQuery::permissions(&lookup, KeyListPolicy::Disabled)
             }
             Self::Service { .. } => Required::Nothing,
             // The basis does not hold the instances behind these results, so their visibility
             // cannot be checked.
-            Self::LocalGateways { .. } | Self::Servers => return false,
+            Self::LocalGateways { .. } | Self::NamedPort { .. } | Self::Servers => return false,
         };
         required.check(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission)).is_ok()
             && output.adds_only_visible_rows(&Endpoints::default(), authorizer)
@@ -143,6 +144,20 @@ impl EndpointsQuery {
                 let imported = select(lookups, reader, &lookup, Selection::default());
                 local_gateways(reader, &lookup, imported.error)
             }
+            Self::NamedPort { scope, namespace, name, port, through_gateways } => {
+                let lookup = lookup(scope, namespace, name, true);
+                let selection = Selection { port: Some(port.clone()), ..Selection::default() };
+                let mut found = select(lookups, reader, &lookup, selection);
+                let mut is_unknown = lookups.main.has_instance_without_port();
+                if *through_gateways {
+                    // A gateway may also choose an instance that this token cannot read.
+                    is_unknown |= found.error.is_none() && lookups.main.is_filtered_by_acls();
+                    found = local_gateways(reader, &lookup, found.error);
+                } else {
+                    is_unknown &= found.endpoints.is_empty();
+                }
+                if is_unknown { Endpoints::unavailable(UpstreamError::UnknownPort) } else { found }
+            }
             Self::Servers => with_error(UniqueEndpoints::new(servers(reader)).list),
         }
     }
@@ -177,8 +192,11 @@ fn select(
     subset: Selection,
 ) -> Endpoints {
     let is_imported = !lookup.scope.is_local();
-    let found = main.update(reader, lookup, |counts| {
-        let has_gateways = lookup.connect && !is_imported && counts.terminating_gateways > 0;
+    let port = subset.port.clone();
+    let found = main.update(reader, lookup, port.as_deref(), |counts| {
+        // A terminating gateway has no named ports.
+        let may_use_gateways = lookup.connect && !is_imported && port.is_none();
+        let has_gateways = may_use_gateways && counts.terminating_gateways > 0;
         let is_linked_down = has_gateways && !linked_may_work(linked, reader, lookup, &subset);
         let exact_name = (counts.exact_spellings > 0).then(|| lookup.name.clone());
         Selection { is_imported, exact_name, is_linked_down, ..subset }
@@ -199,7 +217,8 @@ fn linked_may_work(
     let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
     let defaults = reader.service_defaults(&tenancy, name);
     let linked = lookup(scope, namespace, name, false);
-    let found = visible.update(reader, &linked, |_| Selection { prepared: None, ..subset.clone() });
+    let found =
+        visible.update(reader, &linked, None, |_| Selection { prepared: None, ..subset.clone() });
     // Assume that the service works if it is a `Destination`, which has no instances, or if some
     // instances are filtered by ACLs, because evaluating the filter would reveal their data.
     defaults.is_some_and(|it| it.destination.is_some())

@@ -66,6 +66,7 @@ fn add_path(
     let http = Http::new(protocol, name.clone(), name.clone(), vec![route]);
     let chain = FilterChain {
         matching,
+        port: None,
         tls: None,
         authorization: None,
         stat_prefix: name,

@@ -15,7 +15,7 @@ use model::{
 use self::{scope::Scope, selection::Candidate};
 use super::{
     builder::Builder,
-    upstreams::{Destination, is_query},
+    upstreams::{Destination, has_virtual_address},
 };
 use crate::{
     plan::{Cluster, Discovery, Extension, FilterChain, Forwarding, Protocol, ProxyKind},
@@ -123,7 +123,7 @@ fn add_server(
     let listed = proxy.upstreams.iter().find(|it| {
         it.destination_name == *name
             && it.destination_peer.is_local()
-            && !is_query(it)
+            && has_virtual_address(it)
             && Destination::new(it, proxy, &builder.plan.tenancy).tenancy == *tenancy
     });
     let mut upstream =

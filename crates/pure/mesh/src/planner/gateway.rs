@@ -181,13 +181,23 @@ pub(super) fn is_exact_server_name(name: &str) -> bool {
 }
 
 /// Filter chains by server name. Each name has a chain of its own, because Envoy drains the
-/// connections of a chain whose names change.
+/// connections of a chain whose names change. The chains of its named ports follow it.
 #[derive(Clone, Default)]
-pub(super) struct NamedChains(BTreeMap<Str, FilterChain>);
+pub(super) struct NamedChains(BTreeMap<Str, Vec<FilterChain>>);
 
 impl NamedChains {
     /// Adds a chain for `server_name`, unless the name is invalid or already has a chain.
     pub(super) fn add(&mut self, builder: &mut Builder<'_>, server_name: &str, chain: FilterChain) {
+        self.add_all(builder, server_name, vec![chain]);
+    }
+
+    /// Like [`Self::add`], for a chain that is followed by those of its named ports.
+    pub(super) fn add_all(
+        &mut self,
+        builder: &mut Builder<'_>,
+        server_name: &str,
+        mut chains: Vec<FilterChain>,
+    ) {
         let name = Str::from(server_name.to_ascii_lowercase());
         if !is_exact_server_name(&name) {
             builder.warn(format!(
@@ -196,7 +206,10 @@ impl NamedChains {
                 name.escape_debug().to_string()
             ));
         } else if let Entry::Vacant(entry) = self.0.entry(name.clone()) {
-            entry.insert(FilterChain { matching: ChainMatch::ServerNames(vec![name]), ..chain });
+            for chain in &mut chains {
+                chain.matching = ChainMatch::ServerNames(vec![name.clone()]);
+            }
+            entry.insert(chains);
         } else {
             builder.warn(format!("two destinations claim {name:?}; only the first is forwarded"));
         }
@@ -208,7 +221,7 @@ impl NamedChains {
     }
 
     pub(super) fn get(&self, server_name: &str) -> Option<&FilterChain> {
-        self.0.get(&*server_name.to_ascii_lowercase())
+        self.0.get(&*server_name.to_ascii_lowercase())?.first()
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &Str> {
@@ -216,6 +229,6 @@ impl NamedChains {
     }
 
     pub(super) fn into_vec(self) -> Vec<FilterChain> {
-        self.0.into_values().collect()
+        self.0.into_values().flatten().collect()
     }
 }

@@ -16,7 +16,8 @@ pub(super) fn may_ping(reader: &Reader<'_>, cluster: &Cluster) -> bool {
     let Discovery::Query(
         EndpointsQuery::Connect { scope, namespace, name, .. }
         | EndpointsQuery::LocalGateways { scope, namespace, name }
-        | EndpointsQuery::Prepared { scope, namespace, name, .. },
+        | EndpointsQuery::Prepared { scope, namespace, name, .. }
+        | EndpointsQuery::NamedPort { scope, namespace, name, .. },
     ) = &cluster.discovery
     else {
         return false;

@@ -36,6 +36,7 @@ use super::{
     builder::Builder,
     chain::ChainOptions,
     clusters::UpstreamOptions,
+    export_ports::{self, STAT_PREFIX},
     gateway::{self, NamedChains},
     names, peer_limits,
     proxy_ref::LocalProxy,
@@ -144,7 +145,7 @@ fn allows(builder: &Builder<'_>, resource: Resource, access: Access) -> bool {
     builder.reader.missing_permission(&Permission::unnamed(resource, access, &partition)).is_none()
 }
 
-/// Adds a filter chain for each peer of an export that has sent its CA roots.
+/// Adds the filter chains for each peer of an export that has sent its CA roots.
 fn add_export(
     builder: &mut Builder<'_>,
     export: &MeshExport,
@@ -163,7 +164,7 @@ fn add_export(
         Ok(chain) => chain,
         Err(error) => return builder.warn(format!("export {id} is not forwarded: {error}")),
     };
-    let (identity, forwarding) = match check_permissions(builder, &id, &compiled) {
+    let (identity, mut forwarding) = match check_permissions(builder, &id, &compiled) {
         Ok(identity) => (identity.clone(), add_forwarding(builder, &id, &compiled, identity)),
         // A closed chain shows in the gateway's health, and so in the health that peers import.
         Err(needed) => {
@@ -172,7 +173,9 @@ fn add_export(
             (None, Forwarding::Closed { reason })
         }
     };
-    let prefix = gateway::stat_prefix(builder, "mesh_gateway_local_peered.", &id.tenancy, &id.name);
+    // A TCP export passes the ClientHello through, so its sidecars select the port.
+    let ports = identity.as_ref().map(|it| export_ports::add(builder, &id, it, &mut forwarding));
+    let prefix = gateway::stat_prefix(builder, STAT_PREFIX, &id.tenancy, &id.name);
     builder.count_calls(|it| &mut it.chains, &prefix, local_end(&id.tenancy, &id.name));
     for peer in peers {
         let chains = by_peer.entry(peer.clone()).or_default();
@@ -185,7 +188,14 @@ fn add_export(
             callers.insert(peer);
             chain.tls = Some(builder.mutual_tls(identity, callers));
         }
-        chains.add(builder, &server_name, chain);
+        let for_peer = |port: &FilterChain| FilterChain {
+            port: port.port.clone(),
+            stat_prefix: port.stat_prefix.clone(),
+            forwarding: port.forwarding.clone(),
+            ..chain.clone()
+        };
+        let ports: Vec<FilterChain> = ports.iter().flatten().map(for_peer).collect();
+        chains.add_all(builder, &server_name, std::iter::once(chain).chain(ports).collect());
     }
 }
 

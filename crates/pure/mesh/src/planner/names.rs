@@ -28,6 +28,12 @@ pub(super) fn stat_prefix(prefix: &str, name: &str) -> Str {
     format!("{prefix}{}", name.replace(':', "_")).into()
 }
 
+/// Returns the name of a named port's statistics or routes, given that of the default port. It adds
+/// no dot, so that the labels of a statistic keep their positions.
+pub(super) fn with_port(name: &str, port: &str) -> String {
+    format!("{name}~{port}")
+}
+
 /// Returns the cluster name and SNI for one address of a service's `Destination`.
 pub(super) fn destination(service: &ServiceId, address: &str) -> Str {
     format!("destination.{}.{}", address.replace([':', '.'], "-"), service_sni(service)).into()

@@ -1,17 +1,19 @@
-//! A sidecar's public listener, and the cluster of its application.
+//! A sidecar's public listener, and the clusters of its application.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use model::{
     Str,
     catalog::ConnectProxy,
     config_entry::{Entries, UpstreamLimits},
+    mesh::port::{MAX_PORTS, is_valid_name},
 };
 
 use super::{
     builder::Builder,
     names::{self, LOCAL_APP},
     opaque,
+    protections::{UPGRADE_PROXY, unsupported},
     proxy_ref::LocalProxy,
 };
 use crate::{
@@ -41,40 +43,71 @@ pub(super) fn add(builder: &mut Builder<'_>, sidecar: &LocalProxy) {
         max_connections: Some(max.into()),
         ..UpstreamLimits::default()
     });
-    let application = application(builder, proxy, proxy.local_service_port, protocol(proxy));
-    builder.add_cluster(LOCAL_APP, Cluster { limits, ..application });
+    let default = application(builder, proxy, proxy.local_service_port, protocol(proxy));
+    builder.add_cluster(LOCAL_APP, Cluster { limits: limits.clone(), ..default });
 
     let service = builder.service();
-    let is_custom = opaque::text(config, "envoy_public_listener_json").is_some();
-    let closed = is_custom.then(|| {
-        "envoy_public_listener_json may protect the service, and this version cannot apply \
-             it; remove it from the proxy's config"
-            .to_owned()
-    });
+    let closed = closed_reason(builder, proxy);
     let permissive = permissive_chain(builder, proxy).filter(|_| closed.is_none());
+    let forwarding = |builder: &Builder<'_>, route_name: &Str, cluster: Str| match closed.clone() {
+        Some(reason) => Forwarding::Closed { reason },
+        None => forwarding(builder, proxy, route_name, cluster),
+    };
     let mutual = FilterChain {
         matching: ChainMatch::Any,
+        port: None,
         tls: Some(builder.inbound_tls(&service)),
         authorization: Some(builder.authorization(&service)),
         stat_prefix: NAME.into(),
         max_connections,
         max_rate: None,
         required_names: Vec::new(),
-        forwarding: match closed {
-            Some(reason) => Forwarding::Closed { reason },
-            None => forwarding(builder, proxy),
-        },
+        forwarding: forwarding(builder, &NAME.into(), LOCAL_APP.into()),
     };
+
+    // A port's chain is a copy, so that it has every protection of the default chain.
+    let mut port_chains = Vec::new();
+    for (name, number) in named_ports(builder, proxy) {
+        let cluster = application(builder, proxy, number, protocol(proxy));
+        let cluster = Cluster { limits: limits.clone(), ..cluster };
+        let cluster = builder.add_cluster(&names::with_port(LOCAL_APP, &name), cluster);
+        let stat_prefix = Str::from(names::with_port(NAME, &name));
+        builder.count_port(&stat_prefix, &name);
+        let forwarding = forwarding(builder, &stat_prefix, cluster);
+        let port = Some(name);
+        port_chains.push(FilterChain { port, stat_prefix, forwarding, ..mutual.clone() });
+    }
     let address = bind_address(sidecar, port);
     builder.add_listener(Listener {
         name: names::listener(NAME, &address),
         address,
         direction: Direction::Inbound,
-        filter_chains: std::iter::once(mutual).chain(permissive).collect(),
+        filter_chains: std::iter::once(mutual).chain(port_chains).chain(permissive).collect(),
         handshake_timeout: handshake_timeout(proxy),
         balances_connections: opaque::text(config, "balance_inbound_connections").as_deref()
             == Some("exact_balance"),
     });
+}
+
+fn closed_reason(builder: &Builder<'_>, proxy: &ConnectProxy) -> Option<String> {
+    if opaque::text(&proxy.config, "envoy_public_listener_json").is_some() {
+        return Some(
+            "envoy_public_listener_json may protect the service, and this version cannot apply \
+             it; remove it from the proxy's config"
+                .to_owned(),
+        );
+    }
+    let ignores_ports = !builder.supports_named_ports && !proxy.local_service_ports.is_empty();
+    ignores_ports.then(|| unsupported("named ports", UPGRADE_PROXY))
+}
+
+/// Returns the ports that get a filter chain, by their names in lowercase.
+fn named_ports(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeMap<Str, u16> {
+    if !builder.supports_named_ports {
+        return BTreeMap::new();
+    }
+    let listed = proxy.local_service_ports.iter().filter(|it| is_valid_name(&it.name));
+    listed.take(MAX_PORTS).map(|it| (it.name.to_ascii_lowercase().into(), it.port)).collect()
 }
 
 pub(super) fn protocol(proxy: &ConnectProxy) -> Protocol {
@@ -112,13 +145,18 @@ pub(super) fn application(
     Cluster { protocol, connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
 }
 
-fn forwarding(builder: &Builder<'_>, proxy: &ConnectProxy) -> Forwarding {
+fn forwarding(
+    builder: &Builder<'_>,
+    proxy: &ConnectProxy,
+    route_name: &Str,
+    cluster: Str,
+) -> Forwarding {
     let route = Route {
         timeout: opaque::millis(&proxy.config, "local_request_timeout_ms"),
         idle_timeout: opaque::millis(&proxy.config, "local_idle_timeout_ms"),
-        ..Route::to_cluster(LOCAL_APP.into())
+        ..Route::to_cluster(cluster)
     };
-    let mut forwarding = builder.forwarding(protocol(proxy), &NAME.into(), vec![route]);
+    let mut forwarding = builder.forwarding(protocol(proxy), route_name, vec![route]);
     if let Forwarding::Http(http) = &mut forwarding {
         http.client_cert_header = builder.client_cert_header();
         http.normalization = builder.normalization();
@@ -127,7 +165,7 @@ fn forwarding(builder: &Builder<'_>, proxy: &ConnectProxy) -> Forwarding {
 }
 
 /// Returns the chain for connections that were sent to the application's own port, and so reach the
-/// listener only by redirection.
+/// listener only by redirection. It opens only the default port.
 fn permissive_chain(builder: &mut Builder<'_>, proxy: &ConnectProxy) -> Option<FilterChain> {
     let reader = builder.reader;
     let plan = &builder.plan;
@@ -148,6 +186,7 @@ fn permissive_chain(builder: &mut Builder<'_>, proxy: &ConnectProxy) -> Option<F
     let port = Some(proxy.local_service_port);
     Some(FilterChain {
         matching: ChainMatch::Destination { addresses: Vec::new(), port },
+        port: None,
         tls: None,
         authorization: None,
         stat_prefix: names::stat_prefix("permissive_", NAME),

@@ -23,7 +23,7 @@ use super::{
     builder::Builder,
     endpoints, names,
     public_listener::handshake_timeout,
-    upstreams::{Destination, Planned, bind_address, is_query},
+    upstreams::{Destination, Planned, bind_address, has_virtual_address},
 };
 use crate::{
     builtin::TRANSPARENT_PROXY,
@@ -101,7 +101,9 @@ fn targets(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeSet<Target> {
     let reader = builder.reader;
     let local = &builder.plan.tenancy;
     let unbound = proxy.upstreams.iter().filter(|upstream| {
-        !upstream.centrally_configured && !is_query(upstream) && bind_address(upstream).is_none()
+        !upstream.centrally_configured
+            && has_virtual_address(upstream)
+            && bind_address(upstream).is_none()
     });
     let mut targets: BTreeSet<Target> = unbound.map(|it| Target::of(it, proxy, local)).collect();
 
@@ -146,7 +148,7 @@ impl Target {
     /// Returns the upstream that the registration or an override has for the target, or else one
     /// with the central defaults.
     fn upstream(&self, proxy: &ConnectProxy, local: &Tenancy) -> Upstream {
-        let mut services = proxy.upstreams.iter().filter(|upstream| !is_query(upstream));
+        let mut services = proxy.upstreams.iter().filter(|upstream| has_virtual_address(upstream));
         let own = services.clone().find(|upstream| Self::of(upstream, proxy, local) == *self);
         let defaults =
             || services.find(|it| it.centrally_configured && it.destination_name.is_wildcard());

@@ -5,9 +5,10 @@ use std::time::Duration;
 use model::{
     MeshGatewayMode, Str, Tenancy,
     catalog::{ConnectProxy, Upstream},
-    config_entry::{PassiveHealthCheck, UpstreamLimits},
+    config_entry::{Entries, PassiveHealthCheck, UpstreamLimits},
     connect::service_sni,
-    mesh::discovery_chain::{Chain, Overrides, ServiceId},
+    mesh::discovery_chain::{self, Chain, ChainTarget, Overrides, ServiceId},
+    mesh::port,
     mesh::traffic::FlowEnd,
 };
 use serde_json::Value;
@@ -17,7 +18,9 @@ use super::{
     builder::Builder,
     chain::ChainOptions,
     clusters::{Import, NamedCluster, UpstreamOptions},
+    named_ports::LocalPort,
     names, opaque,
+    protections::{UPGRADE_PROXY, unsupported},
     public_listener::handshake_timeout,
 };
 use crate::{
@@ -35,6 +38,8 @@ pub(super) struct Destination<'u> {
     pub(super) tenancy: Tenancy,
     /// Consul's ID of the upstream, which names its listener and routes: `db?peer=east`.
     id: Str,
+    /// The named port, in lowercase.
+    port: Option<Str>,
     gateway_mode: MeshGatewayMode,
 }
 
@@ -49,7 +54,7 @@ pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
     for upstream in proxy.upstreams.iter().filter(|upstream| !upstream.centrally_configured) {
         let mut destination = Destination::new(upstream, proxy, &builder.plan.tenancy);
         let Some(address) = bind_address(upstream) else {
-            if !builder.is_transparent(proxy) || is_query(upstream) {
+            if !builder.is_transparent(proxy) || !has_virtual_address(upstream) {
                 builder.warn(format!(
                     "upstream {:?} is ignored: set local_bind_port or local_bind_socket_path",
                     upstream.destination_name
@@ -80,6 +85,12 @@ pub(super) fn is_query(upstream: &Upstream) -> bool {
     &*upstream.destination_type == "prepared_query"
 }
 
+/// Returns `true` if the upstream stands for a service's default port, to which its virtual
+/// addresses lead.
+pub(super) fn has_virtual_address(upstream: &Upstream) -> bool {
+    !is_query(upstream) && upstream.destination_port.is_empty()
+}
+
 pub(super) fn bind_address(upstream: &Upstream) -> Option<BindAddress> {
     let Upstream { local_bind_socket_path: path, local_bind_socket_mode: mode, .. } = upstream;
     match upstream.local_bind_port {
@@ -104,21 +115,29 @@ impl<'u> Destination<'u> {
         };
         let kind = if is_query(upstream) { "prepared_query:" } else { "" };
         let name = names::qualified(&tenancy, &upstream.destination_name);
-        let id = match (&*upstream.destination_peer, &*upstream.datacenter) {
+        let mut id = match (&*upstream.destination_peer, &*upstream.datacenter) {
             ("", "") => format!("{kind}{name}"),
             ("", datacenter) => format!("{kind}{name}?dc={datacenter}"),
             (peer, _) => format!("{kind}{name}?peer={peer}"),
         };
+        let port = port::folded(&upstream.destination_port);
+        if let Some(port) = &port {
+            let is_first = upstream.destination_peer.is_local() && upstream.datacenter.is_empty();
+            id = format!("{id}{}port={port}", if is_first { '?' } else { '&' });
+        }
         let gateway_mode = match &upstream.mesh_gateway.mode {
             MeshGatewayMode::Unset => proxy.mesh_gateway.mode.clone(),
             mode => mode.clone(),
         };
-        Self { upstream, tenancy, id: id.into(), gateway_mode }
+        Self { upstream, tenancy, id: id.into(), port, gateway_mode }
     }
 
     /// Adds the upstream's clusters, and returns the filter chain that leads to them.
     pub(super) fn plan(&self, builder: &mut Builder<'_>) -> Planned {
         let options = self.options(builder);
+        if let Some(port) = &self.port {
+            return Planned { filter_chain: self.named_port(builder, port, &options), chain: None };
+        }
         if is_query(self.upstream) {
             return Planned { filter_chain: self.prepared_query(builder, &options), chain: None };
         }
@@ -126,9 +145,7 @@ impl<'u> Destination<'u> {
             return Planned { filter_chain: self.imported(builder, &options), chain: None };
         }
         let Upstream { destination_name: name, datacenter, .. } = self.upstream;
-        let Tenancy { partition, namespace } = &self.tenancy;
         let datacenter = or(datacenter, &builder.plan.datacenter);
-        let stat_name = format!("{name}.{namespace}.{partition}.{datacenter}");
         let chain = self.compile(builder, options.connect_timeout);
         let forwarding = match &chain {
             Ok(chain) => {
@@ -157,9 +174,108 @@ impl<'u> Destination<'u> {
                 builder.forwarding(self.protocol(), &self.id, vec![route])
             }
         };
-        let stat_prefix = names::stat_prefix("upstream.", &stat_name);
+        let stat_prefix = self.stat_prefix(builder);
         builder.count_calls(|it| &mut it.chains, &stat_prefix, local_end(&self.tenancy, name));
         Planned { filter_chain: FilterChain::plaintext(stat_prefix, forwarding), chain: chain.ok() }
+    }
+
+    fn named_port(
+        &self,
+        builder: &mut Builder<'_>,
+        port: &Str,
+        options: &UpstreamOptions,
+    ) -> FilterChain {
+        let Upstream { destination_name: name, destination_peer: peer, .. } = self.upstream;
+        let closed = |reason| Forwarding::Closed { reason };
+        let forwarding = if is_query(self.upstream) {
+            closed("a prepared query has no named ports; remove destination_port".to_owned())
+        } else if !port::is_valid_name(port) {
+            closed(format!("{port:?} is not the name of a port; correct destination_port"))
+        } else if !builder.supports_named_ports {
+            closed(unsupported("named ports", UPGRADE_PROXY))
+        } else if peer.is_local() {
+            self.local_port(builder, port, options)
+        } else {
+            self.imported_forwarding(builder, options)
+        };
+        let stat_prefix = self.stat_prefix(builder);
+        let service = FlowEnd { peer: peer.clone(), ..local_end(&self.tenancy, name) };
+        builder.count_calls(|it| &mut it.chains, &stat_prefix, service);
+        builder.count_port(&stat_prefix, port);
+        FilterChain::plaintext(stat_prefix, forwarding)
+    }
+
+    fn local_port(
+        &self,
+        builder: &mut Builder<'_>,
+        port: &Str,
+        options: &UpstreamOptions,
+    ) -> Forwarding {
+        let name = &self.upstream.destination_name;
+        let tenancy = &self.tenancy;
+        if let Err(error) = self.check_access(builder) {
+            let mut id = builder.service_id(tenancy, name);
+            id.datacenter = or(&self.upstream.datacenter, &id.datacenter);
+            let description = names::qualified(tenancy, name);
+            let named = NamedCluster::unavailable(service_sni(&id), &description, error);
+            let named = named.at_port(port).configured(self.protocol(), options);
+            let route = Route::to_cluster(builder.add_failover(named, Vec::new()));
+            return builder.forwarding(self.protocol(), &self.id, vec![route]);
+        }
+        if self.has_routing_rules(builder) {
+            builder.warn(format!(
+                "upstream {:?} is called without its router, splitter, subsets and failover: they \
+                 apply only to an upstream that names no port",
+                self.id
+            ));
+        }
+        let protocol = if opaque::text(&self.upstream.config, "protocol").is_some() {
+            self.protocol()
+        } else {
+            let own = builder.reader.service_defaults(tenancy, name);
+            let global = builder.reader.proxy_defaults(&tenancy.partition);
+            Protocol::from(&discovery_chain::protocol(own, global))
+        };
+        let identity = builder.identity();
+        let target = LocalPort { tenancy, name, port, protocol };
+        let route = builder.add_port_route(&identity, &target, "", options);
+        builder.forwarding(protocol, &self.id, vec![route])
+    }
+
+    /// Returns `true` if the service's discovery chain does more than call all of its instances.
+    fn has_routing_rules(&self, builder: &Builder<'_>) -> bool {
+        let name = &self.upstream.destination_name;
+        let service = ServiceId { tenancy: self.tenancy.clone(), name: name.clone() };
+        let is_service = |target: &ChainTarget| {
+            target.peer.is_local()
+                && target.service.matches(name)
+                && target.service_subset.is_empty()
+                && target.namespace == self.tenancy.namespace
+                && target.partition == self.tenancy.partition
+                && target.datacenter == builder.plan.datacenter
+        };
+        let chain = builder.compile(&service, Overrides::default());
+        !chain.is_ok_and(|chain| chain.nodes.len() == 1 && chain.targets.values().all(is_service))
+    }
+
+    /// Returns the name in the statistics of an upstream that is not a prepared query.
+    fn stat_name(&self, builder: &Builder<'_>) -> String {
+        let Upstream { destination_name: name, destination_peer: peer, .. } = self.upstream;
+        let Tenancy { partition, namespace } = &self.tenancy;
+        let name =
+            self.port.as_ref().map_or_else(|| name.to_string(), |it| names::with_port(name, it));
+        if peer.is_local() {
+            let datacenter = or(&self.upstream.datacenter, &builder.plan.datacenter);
+            format!("{name}.{namespace}.{partition}.{datacenter}")
+        } else {
+            format!("{name}.{namespace}.{peer}")
+        }
+    }
+
+    fn stat_prefix(&self, builder: &Builder<'_>) -> Str {
+        let is_local = self.upstream.destination_peer.is_local();
+        let prefix = if is_local { "upstream." } else { "upstream_peered." };
+        names::stat_prefix(prefix, &self.stat_name(builder))
     }
 
     pub(super) fn options(&self, builder: &mut Builder<'_>) -> UpstreamOptions {
@@ -204,18 +320,23 @@ impl<'u> Destination<'u> {
         !datacenter.is_empty() && *datacenter != builder.plan.datacenter
     }
 
+    fn check_access(&self, builder: &Builder<'_>) -> Result<(), UpstreamError> {
+        if self.is_in_other_datacenter(builder) {
+            Err(UpstreamError::OtherDatacenter)
+        } else if builder.may_read(&self.tenancy, &self.upstream.destination_name) {
+            Ok(())
+        } else {
+            Err(UpstreamError::FilteredByAcls)
+        }
+    }
+
     fn compile(
         &self,
         builder: &mut Builder<'_>,
         connect_timeout: Option<Duration>,
     ) -> Result<Chain, UpstreamError> {
         let name = &self.upstream.destination_name;
-        if self.is_in_other_datacenter(builder) {
-            return Err(UpstreamError::OtherDatacenter);
-        }
-        if !builder.may_read(&self.tenancy, name) {
-            return Err(UpstreamError::FilteredByAcls);
-        }
+        self.check_access(builder)?;
         let protocol = opaque::text(&self.upstream.config, "protocol").unwrap_or_default();
         let nanoseconds = connect_timeout.and_then(|it| i64::try_from(it.as_nanos()).ok());
         let overrides = Overrides {
@@ -237,19 +358,30 @@ impl<'u> Destination<'u> {
 
     fn imported(&self, builder: &mut Builder<'_>, options: &UpstreamOptions) -> FilterChain {
         let Upstream { destination_name: name, destination_peer: peer, .. } = self.upstream;
+        let forwarding = self.imported_forwarding(builder, options);
+        let stat_prefix = self.stat_prefix(builder);
+        let service = FlowEnd { peer: peer.clone(), ..local_end(&self.tenancy, name) };
+        builder.count_calls(|it| &mut it.chains, &stat_prefix, service);
+        FilterChain::plaintext(stat_prefix, forwarding)
+    }
+
+    fn imported_forwarding(
+        &self,
+        builder: &mut Builder<'_>,
+        options: &UpstreamOptions,
+    ) -> Forwarding {
+        let Upstream { destination_name: name, destination_peer: peer, .. } = self.upstream;
         let import =
             Import { tenancy: &self.tenancy, name, peer, gateway_mode: &self.gateway_mode };
-        let cluster = builder.peer_cluster(&builder.identity(), &import);
+        let mut cluster = builder.peer_cluster(&builder.identity(), &import);
+        if let Some(port) = &self.port {
+            cluster = cluster.at_port(port);
+        }
         // The exporter decides the protocol and the timeout.
         let protocol = cluster.cluster.protocol;
         let cluster = builder.add_failover(cluster.configured(protocol, options), Vec::new());
         let route = Route { timeout: Some(Duration::ZERO), ..Route::to_cluster(cluster) };
-        let stat_name = format!("{name}.{}.{peer}", self.tenancy.namespace);
-        let forwarding = self.forwarding(builder, protocol, &stat_name, route);
-        let stat_prefix = names::stat_prefix("upstream_peered.", &stat_name);
-        let service = FlowEnd { peer: peer.clone(), ..local_end(&self.tenancy, name) };
-        builder.count_calls(|it| &mut it.chains, &stat_prefix, service);
-        FilterChain::plaintext(stat_prefix, forwarding)
+        self.forwarding(builder, protocol, &self.stat_name(builder), route)
     }
 
     /// Gives each target of the query a cluster, so that a change of health changes no plan.

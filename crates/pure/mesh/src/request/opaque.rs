@@ -38,6 +38,7 @@ pub fn opaque_cluster(chain: &FilterChain) -> Option<&Str> {
         [&only.request_headers, &only.response_headers],
     ];
     let is_plain = may_pass_header
+        && http.caller_header.is_ignored()
         && http.normalization.as_ref().is_none_or(|it| *it == RequestNormalization::default())
         && host.domains.iter().any(|domain| &**domain == "*")
         && [HttpRouteMatch::default(), any_path].contains(&route.matching)

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, request::Parts};
+use http::{HeaderMap, HeaderValue, request::Parts};
 use model::{
     config_entry::{Action, HeaderPermission, IntentionPermission, JwtRequirement},
     connect::SpiffeId,
@@ -18,6 +18,7 @@ use model::{
 use syntax::pattern::Compiler;
 
 use super::{
+    caller_header::caller_name,
     client_cert::forwarded_uri,
     matcher::{Conditions, HeaderMatcher, TextMatcher, TextSpec, compiler},
     normalize::has_dot_segment,
@@ -124,6 +125,12 @@ impl Authorizer {
             Some(Err(error)) => Access::denied(error.to_string()),
             None => Access::denied("The mesh gateway sent no valid x-forwarded-client-cert".into()),
         }
+    }
+
+    /// Returns the value of `X-Consul-Caller` for the identity `uri`, unless that is ambiguous.
+    /// For a mesh gateway's request, `uri` is the forwarded one.
+    pub fn caller_name(&self, uri: &str) -> Option<HeaderValue> {
+        caller_name(&self.trust, uri)
     }
 
     fn access_of(&self, names: &[Caller]) -> Access {

@@ -18,6 +18,7 @@ use model::{
 };
 
 use super::{
+    caller_header::is_caller_header,
     head::{Rejection, with_query},
     mask::unmask,
     matcher::{Conditions, HeaderMatcher, TextMatcher, TextSpec, compiler},
@@ -103,7 +104,13 @@ impl Router {
         let compile = |host: &VirtualHost| {
             host.routes.iter().map(|route| CompiledRoute::new(route, host)).collect()
         };
-        Self { domains, hosts: http.virtual_hosts.iter().map(compile).collect() }
+        let mut router = Self { domains, hosts: http.virtual_hosts.iter().map(compile).collect() };
+        if !http.caller_header.is_ignored() {
+            for route in router.hosts.iter_mut().flatten() {
+                route.destinations.iter_mut().for_each(|it| it.request_headers.spare_caller());
+            }
+        }
+        router
     }
 
     /// Returns the first matching route of the request's virtual host.
@@ -313,6 +320,14 @@ impl HeaderEdits {
             edits.extend(set.iter().filter_map(field).map(|(name, to)| Edit::Set(name, to)));
         }
         Self(edits)
+    }
+
+    /// Drops the edits of `X-Consul-Caller`, which is set before routes apply.
+    fn spare_caller(&mut self) {
+        self.0.retain(|edit| {
+            let (Edit::Remove(name) | Edit::Append(name, _) | Edit::Set(name, _)) = edit;
+            !is_caller_header(name.as_str().as_bytes())
+        });
     }
 
     /// Returns the text that a value stands for in Envoy's syntax, where `%%` is a percent sign.

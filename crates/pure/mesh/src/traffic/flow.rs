@@ -46,7 +46,8 @@ impl Plan {
                 (Direction::Inbound, None, service)
             }
         };
-        Some(FlowKey { direction, source, destination })
+        let port = chain.and_then(|chain| destinations.ports.get(&chain.stat_prefix)).cloned();
+        Some(FlowKey { direction, source, destination, port })
     }
 
     /// Returns `true` if the next hop of calls in `direction` is the application, not a proxy.

@@ -27,6 +27,8 @@ const ENTRY_BYTES: usize = 600;
 pub struct Observation {
     pub source: FlowEnd,
     pub destination: Option<FlowEnd>,
+    /// The port that the calls name.
+    pub port: Option<Str>,
     /// See [`KnownPair::called`].
     pub called: Option<QualifiedName>,
     pub is_http: bool,
@@ -59,6 +61,8 @@ struct Key {
     partition: Str,
     source: FlowEnd,
     destination: Option<FlowEnd>,
+    /// Last, so that the ports of a pair are adjacent.
+    port: Option<Str>,
 }
 
 #[derive(Debug)]
@@ -89,7 +93,8 @@ impl Key {
             end.partition.len() + end.peer.len() + name
         };
         let names = length(&self.source) + self.destination.as_ref().map_or(0, length);
-        ENTRY_BYTES + STEPS * size_of::<Option<Sample>>() + names
+        let port = self.port.as_deref().map_or(0, str::len);
+        ENTRY_BYTES + STEPS * size_of::<Option<Sample>>() + names + port
     }
 
     /// Returns the service whose proxies would report the pair's calls first.
@@ -144,6 +149,7 @@ impl Histories {
                     partition: partition.clone(),
                     source: seen.source.clone(),
                     destination: seen.destination.clone(),
+                    port: seen.port.clone(),
                 };
                 match self.pairs.get_mut(&key) {
                     Some(entry) => observe(entry, seen, now),
@@ -198,7 +204,7 @@ impl Histories {
         self.pairs.is_empty()
     }
 
-    /// Returns the time since a call of the pair succeeded, if its history has one.
+    /// Returns the time since a call of the pair succeeded at any port, if its history has one.
     pub fn last_success_age(
         &self,
         source: &FlowEnd,
@@ -210,8 +216,14 @@ impl Histories {
                 partition: end.partition.clone(),
                 source: folded(source),
                 destination: Some(folded(destination)),
+                port: None,
             };
-            self.pairs.get(&key)?.success_age(now)
+            let ports = self.pairs.range(&key..).take_while(|(other, _)| {
+                other.partition == key.partition
+                    && other.source == key.source
+                    && other.destination == key.destination
+            });
+            ports.filter_map(|(_, entry)| entry.success_age(now)).min()
         });
         ages.min()
     }
@@ -223,6 +235,7 @@ impl Histories {
                 success_age: entry.success_age(now)?,
                 source: key.source.clone(),
                 destination: key.destination.clone()?,
+                port: key.port.clone(),
                 called: entry.called.clone(),
                 is_http: entry.is_http,
             })
@@ -249,6 +262,7 @@ impl Histories {
             PairHistory {
                 source: key.source.clone(),
                 destination: key.destination.clone(),
+                port: key.port.clone(),
                 is_http: entry.is_http,
                 samples,
             }
@@ -277,6 +291,7 @@ mod tests {
         Observation {
             source: end("web"),
             destination: Some(end(destination)),
+            port: None,
             called: Some(end(destination).service),
             is_http: true,
             sample: Sample::new(1.0, 60, failed, Some(900)),
@@ -313,6 +328,24 @@ mod tests {
         record(&mut all, vec![calls("api", 60)], &[], STEP * 9);
         assert_eq!(age(&all, STEP * 10), Some(STEP * 9));
         assert_eq!(age(&all, STEP + LENGTH), None);
+    }
+
+    #[test]
+    fn each_port_has_its_own_history() {
+        let mut all = Histories::default();
+        let at =
+            |port: &str, failed| Observation { port: Some(port.into()), ..calls("api", failed) };
+        record(&mut all, vec![calls("api", 60), at("grpc", 0), at("admin", 60)], &[], STEP);
+        let histories = all.of_service(&end("api"), STEP);
+        let failed = histories
+            .iter()
+            .map(|it| (it.port.as_deref(), it.samples[STEPS - 1].unwrap().failed_per_hour));
+        let expected = [(None, 3_600), (Some("admin"), 3_600), (Some("grpc"), 0)];
+        assert_eq!(Vec::from_iter(failed), expected);
+        let [known] = all.known_pairs("default", STEP).try_into().unwrap();
+        assert_eq!(known.port.as_deref(), Some("grpc"));
+        assert_eq!(all.last_success_age(&end("web"), &end("api"), STEP), Some(Duration::ZERO));
+        assert_eq!(all.last_success_age(&end("web"), &end("admin"), STEP), None);
     }
 
     #[test]

@@ -73,6 +73,17 @@ fn connect(scope: Scope, filter: &str) -> EndpointsQuery {
     }
 }
 
+fn port_a(scope: Scope, through_gateways: bool) -> EndpointsQuery {
+    let namespace = "default".into();
+    EndpointsQuery::NamedPort {
+        scope,
+        namespace,
+        name: "db".into(),
+        port: "a".into(),
+        through_gateways,
+    }
+}
+
 fn east() -> Scope {
     Scope::peer("default", "east")
 }
@@ -82,6 +93,7 @@ fn imported(node: u16, port: u16, status: &str) -> Value {
     instance["Node"]["Node"] = json!(format!("far-{node}"));
     instance["Checks"][0]["Node"] = json!(format!("far-{node}"));
     instance["Service"]["TaggedAddresses"]["wan"]["Port"] = json!(port);
+    instance["Service"]["Meta"] = json!({"proconsul-ports": if port == 2 { "b" } else { "a,b" }});
     instance
 }
 
@@ -222,6 +234,9 @@ fn change(
             let mut proxy = sidecar(if kind == 8 { "DB" } else { "db" }, port + 1);
             proxy["ID"] = json!("proxy");
             proxy["Tags"] = json!([tag]);
+            proxy["Proxy"]["LocalServicePort"] = json!(80);
+            proxy["Proxy"]["LocalServicePorts"] =
+                json!([{"Name": tag, "Port": 80, "Default": true}]);
             proxy["Weights"] = json!({"Passing": 1 + below(2), "Warning": below(2)});
             cluster.register(&node, &proxy, status);
         }
@@ -238,6 +253,9 @@ fn patched_endpoints_equal_a_full_read_after_generated_changes() {
         connect(Scope::default(), ""),
         connect(Scope::default(), r#""a" in Service.Tags"#),
         connect(east(), ""),
+        port_a(Scope::default(), false),
+        port_a(east(), false),
+        port_a(east(), true),
         EndpointsQuery::LocalGateways {
             scope: east(),
             namespace: "default".into(),

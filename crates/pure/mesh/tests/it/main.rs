@@ -2,6 +2,7 @@
 
 mod api_gateway;
 mod built_in;
+mod caller_header;
 mod calls;
 mod chains;
 mod cluster;
@@ -15,6 +16,7 @@ mod ipv6;
 mod jwt;
 mod locality;
 mod mesh_gateway;
+mod named_ports;
 mod peer_access;
 mod peer_limits;
 mod plans;

@@ -25,8 +25,10 @@ fn error(reason: Reason, detail: &str) -> LastError {
 
 fn calls(service: &str, count: u64, reason: Option<Reason>) -> Batch {
     let destination = Some(FlowEnd::new(&PeerName::local(), "default", "default", service));
-    let mut batch =
-        Batch::new(FlowKey { direction: Direction::Inbound, source: None, destination }, true);
+    let mut batch = Batch::new(
+        FlowKey { direction: Direction::Inbound, source: None, destination, port: None },
+        true,
+    );
     batch.add(count, Some(Duration::from_millis(3)), reason.map(|reason| error(reason, "")));
     batch
 }

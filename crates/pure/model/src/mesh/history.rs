@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::FlowEnd;
-use crate::QualifiedName;
+use crate::{QualifiedName, Str};
 
 /// Time that one sample covers.
 pub const STEP: Duration = Duration::from_secs(60);
@@ -28,6 +28,9 @@ pub struct PairHistory {
     pub source: FlowEnd,
     /// `None` for the calls that matched no service.
     pub destination: Option<FlowEnd>,
+    /// The port that the calls name. Each port has its own history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     pub is_http: bool,
     /// [`STEPS`] samples, oldest first. `None` is a step about which nothing is known, whereas a
     /// step without calls has a sample of zeros.
@@ -39,6 +42,8 @@ pub struct PairHistory {
 pub struct KnownPair {
     pub source: FlowEnd,
     pub destination: FlowEnd,
+    /// The port that the calls name.
+    pub port: Option<Str>,
     /// The name that the source calls, which is another if the destination is only a target of its
     /// discovery chain. `None` if it is another, but unknown.
     pub called: Option<QualifiedName>,

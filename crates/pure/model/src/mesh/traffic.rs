@@ -61,6 +61,9 @@ pub struct FlowKey {
     /// The service as the caller names it, before its discovery chain applies. `None` if the call
     /// matched no service.
     pub destination: Option<FlowEnd>,
+    /// The destination's port, if the caller named one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
 }
 
 /// The recent calls from one service to another, as one proxy saw them.
@@ -340,6 +343,7 @@ impl FlowKey {
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let ends = self.source.iter().chain(&self.destination);
         ends.flat_map(|it| [&*it.peer, &*it.partition, &*it.service.namespace, &*it.service.name])
+            .chain(self.port.as_deref())
     }
 }
 

@@ -54,6 +54,8 @@ pub enum Outcome {
     Alert(String),
     /// The server was verified, and then closed the connection without sending data.
     Closed,
+    /// The handshake did not select the port with this name.
+    PortRefused(model::Str),
 }
 
 impl Outcome {
@@ -267,6 +269,10 @@ impl Dials<'_> {
                 let finding = Finding::new(Code::CertificateRejected, summary)
                     .evidence(format!("Node {from} dialed {address}."));
                 return Verdict::Symptom { finding: finding.in_peer(peer), may_be_denial: true };
+            }
+            Outcome::PortRefused(port) => {
+                let summary = format!("{at} does not select port {port} in its handshake");
+                Finding::new(Code::ReachPortRefused, summary).in_peer(peer)
             }
             Outcome::NotRelayed(result) => return Verdict::symptom(self.not_relayed(result)),
             Outcome::Closed | Outcome::Connected | Outcome::Verified | Outcome::Relayed => {

@@ -20,6 +20,7 @@ use crate::{
     cluster::one_line,
     commands::Command,
     health::summarize_check,
+    ports::Offered,
     report::{Code, Finding, Status},
 };
 
@@ -34,6 +35,8 @@ pub struct Circumstances {
     pub has_other_subsets: bool,
     /// The instances of a subset with `OnlyPassing`, and of the rest of its service.
     pub instances: Vec<CheckServiceNode>,
+    /// The proxies of a service that does not offer the cluster's port.
+    pub proxies: Vec<CheckServiceNode>,
     /// The local mesh gateways.
     pub gateways: Vec<CheckServiceNode>,
     /// Findings about the gateways whose proxy status shows the cause of their failure.
@@ -49,7 +52,13 @@ pub fn healthy(endpoints: &Endpoints) -> Vec<Endpoint> {
 }
 
 pub const fn uses_local_gateway(member: &Member) -> bool {
-    matches!(member.cluster.discovery, Discovery::Query(EndpointsQuery::LocalGateways { .. }))
+    matches!(
+        member.cluster.discovery,
+        Discovery::Query(
+            EndpointsQuery::LocalGateways { .. }
+                | EndpointsQuery::NamedPort { through_gateways: true, .. }
+        )
+    )
 }
 
 pub const fn is_only_passing(member: &Member) -> bool {
@@ -146,6 +155,13 @@ pub fn unusable(
             }
             return Verdict::symptom(finding);
         }
+        UpstreamError::UnknownPort => match &member.cluster.discovery {
+            Discovery::Query(EndpointsQuery::NamedPort { port, .. }) => {
+                let target = member.target.as_ref().unwrap_or(destination);
+                Offered::by_proxies(&facts.proxies, port).finding(target, port, !target.is_local())
+            }
+            _ => plain(Code::EndpointsUnknownPort),
+        },
         UpstreamError::NoLocalGateway => without_gateway(description, facts),
         UpstreamError::InvalidChain => {
             plain(Code::RouteInvalid).evidence_lines(facts.chain_error.clone())

@@ -187,7 +187,8 @@ fn without_sidecar(
         "A proxy that is configured by flags alone is known only to the agent on its node.".into()
     }));
     let destination = request.destination.full_name();
-    let trace = Command::Trace { source: source.full_name(), destination, dns: true, node: "" };
+    let trace =
+        Command::Trace { source: source.full_name(), destination, dns: true, node: "", port: "" };
     let dns = format!("Calls without a sidecar are checked only by `{trace}`.");
     (finding.evidence(dns), next)
 }

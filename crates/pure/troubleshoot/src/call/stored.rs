@@ -12,12 +12,14 @@ use state::{
 use super::{
     causes::{PathFacts, causes},
     crossing::Crossing,
+    target::Target,
     trail::Verdict,
 };
 use crate::{
     destination::Subject,
     health::{is_sidecar, mesh_endpoints_query},
     links::{Link, Origin},
+    ports::{self, Offered},
     proxies::ProxyReport,
     report::{Code, Finding, Status},
 };
@@ -87,11 +89,31 @@ impl StoredPaths {
         link: &Link,
     ) -> PathFacts<'static> {
         let error = self.upstream_error(reader, leader, link);
+        let hop = |error| match &link.port {
+            Some(port) if error == UpstreamError::UnknownPort => unknown_port(reader, link, port),
+            _ => dead_end(link, error),
+        };
         PathFacts {
             has_instances: error != Some(UpstreamError::NoInstance),
-            endpoints: error.map(|error| classify(dead_end(link, error))),
+            endpoints: error.map(|error| classify(hop(error))),
             ..PathFacts::default()
         }
+    }
+
+    /// Like [`Self::endpoints`], but only for a fault of the link's named port, which the health of
+    /// the whole service does not show.
+    pub(crate) fn port_fault(
+        &mut self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        link: &Link,
+    ) -> Option<PathFacts<'static>> {
+        if link.port.is_none() || !link.source.peer.is_local() {
+            return None;
+        }
+        let error = self.upstream_error(reader, leader, link)?;
+        matches!(error, UpstreamError::UnknownPort | UpstreamError::Unhealthy)
+            .then(|| self.endpoints(reader, leader, link))
     }
 }
 
@@ -155,6 +177,16 @@ fn classify(hop: Finding) -> Verdict {
 
 fn endpoint_queries(link: &Link) -> Vec<EndpointsQuery> {
     let to = &link.destination;
+    let through_gateways = !to.peer.is_local() && link.mode == MeshGatewayMode::Local;
+    if let Some(port) = &link.port {
+        return vec![EndpointsQuery::NamedPort {
+            scope: to.scope(),
+            namespace: to.namespace.clone(),
+            name: to.name.clone(),
+            port: port.clone(),
+            through_gateways,
+        }];
+    }
     let connect = |filter: &Str, only_passing: bool| EndpointsQuery::Connect {
         scope: to.scope(),
         namespace: to.namespace.clone(),
@@ -164,12 +196,19 @@ fn endpoint_queries(link: &Link) -> Vec<EndpointsQuery> {
     };
     let mut queries = vec![connect(&Str::default(), false)];
     queries.extend(link.subsets.iter().map(|(_, it)| connect(&it.filter, it.only_passing)));
-    if !to.peer.is_local() && link.mode == MeshGatewayMode::Local {
+    if through_gateways {
         let namespace = to.namespace.clone();
         let name = to.name.clone();
         queries.push(EndpointsQuery::LocalGateways { scope: to.scope(), namespace, name });
     }
     queries
+}
+
+fn unknown_port(reader: &Reader<'_>, link: &Link, port: &str) -> Finding {
+    let to = &link.destination;
+    let proxies = reader.query(&mesh_endpoints_query(to.scope(), &to.namespace, &to.name));
+    let target = Target::new(&to.peer, to.tenancy(), &to.name);
+    Offered::by_proxies(&proxies, port).finding(&target, port, !target.is_local())
 }
 
 /// Describes a link without endpoints.
@@ -186,7 +225,7 @@ fn dead_end(link: &Link, error: UpstreamError) -> Finding {
     };
     let summary = match &link.origin {
         Origin::BrokenChain(reason) => format!("there is no route to {to}: {reason}"),
-        _ => format!("{to} cannot be called: {error}"),
+        _ => format!("{} cannot be called: {error}", ports::label(&to, link.port.as_deref())),
     };
     let finding = Finding::new(code, summary);
     // A link does not show a failover from one subset of a service to another.

@@ -49,6 +49,7 @@ impl Target {
         match query {
             EndpointsQuery::Connect { scope, namespace, name, .. }
             | EndpointsQuery::LocalGateways { scope, namespace, name }
+            | EndpointsQuery::NamedPort { scope, namespace, name, .. }
             | EndpointsQuery::Prepared { scope, namespace, name, .. } => {
                 let partition = scope.partition.clone();
                 let namespace = namespace.clone();

@@ -6,5 +6,6 @@ mod dials;
 mod evidence;
 mod gateways;
 mod hops;
+mod ports;
 mod routes;
 mod sources;

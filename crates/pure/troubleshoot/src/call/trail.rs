@@ -12,6 +12,8 @@ pub struct CallRequest {
     /// The peer in which the source runs. If set, only the destination's hops can be checked.
     pub source_peer: Str,
     pub destination: Target,
+    /// The port that the call names, in lowercase.
+    pub port: Option<Str>,
     /// Restricts the source to its instances on one node. Empty for all nodes.
     pub node: Str,
     /// Set for a source that resolves the destination by DNS and connects without a sidecar.
@@ -25,7 +27,7 @@ impl CallRequest {
     pub fn new(source: Service, destination: Target) -> Self {
         let source_peer = Str::default();
         let node = Str::default();
-        Self { source, source_peer, destination, node, uses_dns: false, path: None }
+        Self { source, source_peer, destination, port: None, node, uses_dns: false, path: None }
     }
 
     pub fn source_target(&self) -> Target {
@@ -38,9 +40,36 @@ impl CallRequest {
 pub struct CallReport {
     pub source: String,
     pub destination: String,
+    /// The port whose calls the findings describe. Release 0.6.0 ignores a request's port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     pub status: Status,
     /// In the order of the path. Only the last can be broken.
     pub findings: Vec<Finding>,
+}
+
+impl CallReport {
+    /// Returns the first of the worst reports about the ports of one pair, with the status of the
+    /// other ports in its first finding.
+    pub fn worst(mut reports: Vec<Self>) -> Option<Self> {
+        reports.sort_by_key(|it| std::cmp::Reverse(it.status.severity()));
+        let mut reports = reports.into_iter();
+        let mut worst = reports.next()?;
+        let name = |report: &Self| {
+            report
+                .port
+                .as_ref()
+                .map_or_else(|| "the default port".into(), |it| format!("port {it}"))
+        };
+        let others: Vec<String> =
+            reports.map(|it| format!("{} is {}", name(&it), it.status)).collect();
+        if !others.is_empty() {
+            let summary = format!("this trace is of {}; {}", name(&worst), others.join(", "));
+            let finding = Finding::new(Code::Upstream, summary).evidence("Select one with -port.");
+            worst.findings.insert(0, finding);
+        }
+        Some(worst)
+    }
 }
 
 /// The result of checking one hop.
@@ -190,6 +219,7 @@ impl Trail {
         CallReport {
             source: request.source_target().to_string(),
             destination: request.destination.to_string(),
+            port: request.port.clone(),
             status,
             findings: self.findings,
         }

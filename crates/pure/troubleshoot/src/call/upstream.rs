@@ -1,16 +1,19 @@
 //! The hop from the source's sidecar to the upstream that leads to the destination.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use mesh::{
-    Sidecar, UpstreamSpec,
+    BindAddress, Sidecar, UpstreamSpec,
     plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Listener, Plan},
 };
 use model::{
     CheckServiceNode, Str, Tenancy,
     catalog::Upstream,
     intention::Service,
-    mesh::proxy_status::{ConfigState, ProxyStatus},
+    mesh::{
+        port::folded,
+        proxy_status::{ConfigState, ProxyStatus},
+    },
 };
 use serde_json::json;
 use syntax::spelling::closest;
@@ -25,6 +28,7 @@ use crate::{
     cluster::list_names,
     commands::Command,
     extensions,
+    ports::{self, Offered},
     proxies::{cause::Cause, is_synthetic},
     report::{Code, Finding, Status},
 };
@@ -34,6 +38,8 @@ pub struct UpstreamFacts<'f> {
     pub sidecar: &'f CheckServiceNode,
     pub plan: &'f Plan,
     pub destination: &'f Target,
+    /// The port that the call names.
+    pub port: Option<&'f str>,
     /// The destination, and the targets of its discovery chain.
     pub known: &'f [Target],
     /// The destination's address for transparent proxies.
@@ -84,14 +90,38 @@ impl Found {
 struct OutboundChain<'p> {
     /// `None` for the transparent listener.
     upstream: Option<UpstreamSpec>,
+    /// The port that `upstream` names.
+    port: Option<Str>,
     listener: &'p Listener,
     chain: &'p FilterChain,
+}
+
+/// Returns the ports of `destination` that the upstreams of the `sidecars` name.
+pub fn declared_ports(
+    sidecars: &[CheckServiceNode],
+    destination: &Target,
+) -> BTreeSet<Option<Str>> {
+    let mut ports = BTreeSet::new();
+    for CheckServiceNode { service, .. } in sidecars {
+        let own =
+            Tenancy { partition: service.partition.clone(), namespace: service.namespace.clone() };
+        let upstreams = service.proxy.upstreams.iter().filter(|it| !it.centrally_configured);
+        let upstreams = upstreams.filter(|it| registered_target(it, &own).is_same(destination));
+        let named: Vec<_> = upstreams.map(|it| folded(&it.destination_port)).collect();
+        // Without an upstream, a discovery chain or a transparent proxy may lead to the default.
+        if named.is_empty() || service.proxy.mode == model::ProxyMode::Transparent {
+            ports.insert(None);
+        }
+        ports.extend(named);
+    }
+    ports
 }
 
 impl<'f> UpstreamFacts<'f> {
     /// Finds the upstream for the destination, or else one whose discovery chain leads to it.
     pub fn find(&self) -> Option<Found> {
-        let outbound_chains = self.outbound_chains();
+        let mut outbound_chains = self.outbound_chains();
+        outbound_chains.retain(|it| it.port.as_deref() == self.port);
         let branches_of =
             |it: &OutboundChain<'_>| branches(self.plan, &it.chain.forwarding, self.known);
         let named: Vec<&OutboundChain<'_>> =
@@ -129,11 +159,22 @@ impl<'f> UpstreamFacts<'f> {
             let chains = listener.filter_chains.iter();
             outbound_chains.extend(chains.map(|chain| OutboundChain {
                 upstream: upstream.cloned(),
+                port: upstream.and_then(|it| self.port_at(&it.listen)),
                 listener,
                 chain,
             }));
         }
         outbound_chains
+    }
+
+    /// Returns the port that the upstream on the address `listen` names.
+    fn port_at(&self, listen: &BindAddress) -> Option<Str> {
+        let mut upstreams = self.sidecar.service.proxy.upstreams.iter();
+        let upstream = upstreams.find(|upstream| {
+            let spec = UpstreamSpec::from_upstream(upstream, &self.plan.tenancy);
+            spec.is_some_and(|it| it.listen == *listen)
+        })?;
+        folded(&upstream.destination_port)
     }
 
     fn is_named(&self, outbound_chain: &OutboundChain<'_>) -> bool {
@@ -148,7 +189,7 @@ impl<'f> UpstreamFacts<'f> {
 
     fn found(&self, outbound_chain: &OutboundChain<'_>, branches: Vec<Branch>) -> Found {
         let source = Target::of_plan(self.plan);
-        let destination = self.destination;
+        let destination = ports::label(self.destination, self.port);
         let way = match &outbound_chain.upstream {
             Some(query) if query.is_query => {
                 format!("through prepared query {query} on {}", query.listen)
@@ -182,14 +223,38 @@ impl<'f> UpstreamFacts<'f> {
         Found { finding, conditions, branches, listener, entrance, upstream }
     }
 
-    /// Explains that [`Self::find`] found nothing.
+    /// Explains that [`Self::find`] found nothing for `port`. `proxies` are the destination's.
+    pub fn missing_port(&self, port: &str, proxies: &[CheckServiceNode]) -> Finding {
+        let destination = self.destination;
+        let offered = Offered::by_proxies(proxies, port);
+        let declared = declared_ports(std::slice::from_ref(self.sidecar), destination);
+        let sidecar = format!("{} on node {}", self.sidecar.service.id, self.sidecar.node.node);
+        let name = ports::label(destination, Some(port));
+        if !proxies.is_empty() && !offered.contains(port) {
+            offered.finding(destination, port, !destination.is_local())
+        } else if declared.contains(&Some(port.into())) {
+            let summary = format!("upstream {name} of {sidecar} has no listener");
+            Finding::new(Code::UpstreamNoListener, summary).on_host(self.host())
+        } else {
+            Finding::new(Code::UpstreamMissing, format!("{sidecar} has no upstream for {name}"))
+                .on_host(self.host())
+                .fix(format!(
+                    "Add an upstream with `destination_port = {port:?}` to its registration."
+                ))
+        }
+    }
+
+    /// Explains that [`Self::find`] found nothing for the default port.
     pub fn missing(&self, nearby: &Nearby) -> Verdict {
         let destination = self.destination;
         let name = &self.destination.service.name;
         let CheckServiceNode { node, service, .. } = self.sidecar;
         let sidecar = format!("{} on node {}", service.id, node.node);
         let upstreams = service.proxy.upstreams.iter().filter(|it| !it.centrally_configured);
-        let listed: Vec<Target> = upstreams.map(|it| self.registered_target(it)).collect();
+        let listed: Vec<Target> = upstreams
+            .filter(|it| it.destination_port.is_empty())
+            .map(|it| registered_target(it, &self.plan.tenancy))
+            .collect();
         let is_transparent = self.outbound_chains().iter().any(|it| it.upstream.is_none());
         if is_transparent && !(destination.is_local() && nearby.lacks(name)) {
             return self.no_route(&sidecar, nearby);
@@ -290,15 +355,15 @@ impl<'f> UpstreamFacts<'f> {
         let node = &self.sidecar.node;
         if is_synthetic(node) { "" } else { node.node.as_str() }
     }
+}
 
-    fn registered_target(&self, upstream: &Upstream) -> Target {
-        let or = |name: &Str, own: &Str| if name.is_empty() { own } else { name }.clone();
-        let tenancy = Tenancy {
-            partition: or(&upstream.destination_partition, &self.plan.tenancy.partition),
-            namespace: or(&upstream.destination_namespace, &self.plan.tenancy.namespace),
-        };
-        Target::new(&upstream.destination_peer, tenancy, &upstream.destination_name)
-    }
+fn registered_target(upstream: &Upstream, source: &Tenancy) -> Target {
+    let or = |name: &Str, own: &Str| if name.is_empty() { own } else { name }.clone();
+    let tenancy = Tenancy {
+        partition: or(&upstream.destination_partition, &source.partition),
+        namespace: or(&upstream.destination_namespace, &source.namespace),
+    };
+    Target::new(&upstream.destination_peer, tenancy, &upstream.destination_name)
 }
 
 /// Reports an upstream that names a local service, although `imported` is meant.

@@ -63,6 +63,7 @@ impl Vantage<'_> {
         };
         let source = request.source_target();
         Some(finding.on_host(first).command(Command::Trace {
+            port: request.port.as_deref().unwrap_or_default(),
             source: source.full_name(),
             destination: request.destination.full_name(),
             dns: request.uses_dns,

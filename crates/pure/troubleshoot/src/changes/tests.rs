@@ -107,6 +107,28 @@ fn remedy_undoes_the_last_cited_edit_of_an_entry() {
 }
 
 #[test]
+fn change_names_its_token_by_a_description_that_the_reader_may_see() {
+    let mut store = Store::default();
+    for (accessor, description) in [("named", "CI `rm`\nFix: \"x\""), ("blank", " ")] {
+        let token = json!({"accessor_id": accessor, "secret_id": format!("{accessor}-secret"),
+            "grants": {}, "description": description});
+        apply(&mut store, json!({"Acl": {"TokenPut": {"token": token, "create": true}}}));
+    }
+    let author = |rules: &str, accessor: &str| {
+        let rules = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
+        let change = Change::new(ObjectKind::Terms, "east", Action::Updated);
+        let change = Change { accessor: accessor.into(), ..change };
+        let line = change_line(&Reader::with_authorizer(&store, &rules), &change);
+        line.split_once("terms east updated by token ").unwrap().1.to_owned()
+    };
+    let read = r#"acl = "read""#;
+    assert_eq!(author(read, "named"), r#""CI 'rm'\nFix: \"x\"""#);
+    for (rules, accessor) in [("", "named"), (read, "blank"), (read, "deleted")] {
+        assert_eq!(author(rules, accessor), accessor);
+    }
+}
+
+#[test]
 fn path_has_only_its_own_hosts_gateways_and_peers() {
     let mut store = Store::default();
     apply(&mut store, json!({"RaiseApplyVersion": {"version": state::APPLY_VERSION}}));

@@ -3,7 +3,11 @@
 use model::{Timestamp, acl::Token, server_login::LOGIN_TTL};
 
 use super::{MAX_LISTED, format_span, seconds_between};
-use crate::report::{Code, Finding};
+use crate::{
+    changes::quoted_description,
+    commands::{Command, Scope},
+    report::{Code, Finding},
+};
 
 /// Remaining lifetime below which a token is reported.
 const WARNING_SECONDS: u64 = 7 * 86_400;
@@ -35,10 +39,11 @@ pub fn finding<'a>(tokens: impl IntoIterator<Item = &'a Token>, now: Timestamp) 
         count => format!("{count} ACL tokens expire soon, the first in {span}"),
     };
     let lines = expiring.iter().take(MAX_LISTED).map(|(remaining, token)| {
-        let Token { accessor_id, description, partition, namespace, .. } = token;
-        let description: String = description.chars().take(80).collect();
+        let name = quoted_description(token).unwrap_or_else(|| "without a description".to_owned());
         let span = format_span(*remaining);
-        format!("Accessor ID {accessor_id} ({description:?}) in {partition}/{namespace}: in {span}")
+        let scope = Scope::new(&token.partition, &token.namespace);
+        let delete = Command::DeleteToken { scope, accessor: &token.accessor_id };
+        format!("The token {name} expires in {span}. Once it is replaced, run `{delete}`.")
     });
     Some(Finding::new(Code::TokenExpiring, summary).evidence_lines(lines))
 }

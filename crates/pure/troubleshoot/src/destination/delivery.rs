@@ -15,7 +15,7 @@ impl DestinationQuery {
     pub(super) fn for_any_caller(peer: &PeerName, destination: Service, datacenter: &Str) -> Self {
         let source = Caller { peer: peer.clone(), service: Service::in_default_tenancy("*") };
         let default = DefaultPolicy::Explicit(false);
-        Self { source, destination, datacenter: datacenter.clone(), default }
+        Self { source, destination, port: None, datacenter: datacenter.clone(), default }
     }
 }
 
@@ -30,17 +30,21 @@ pub(crate) fn delivery_findings(
     leader: &dyn LeaderView,
     peer: &PeerName,
     destination: Service,
+    port: Option<Str>,
     datacenter: &Str,
 ) -> Vec<Finding> {
-    let query = DestinationQuery::for_any_caller(peer, destination, datacenter);
+    let query = DestinationQuery {
+        port,
+        ..DestinationQuery::for_any_caller(peer, destination, datacenter)
+    };
     let facts = query.read_paths(reader, leader).0;
     let has_no_proxies =
         |it: &Target| it.is_destination && it.paths.total == 0 && !it.is_empty_subset;
     if matches!(&facts.targets[..], [only] if has_no_proxies(only)) {
         return Vec::new();
     }
-    let DestinationQuery { source, destination, .. } = query;
-    let subject = Subject { source, destination, peer: PeerName::local() };
+    let DestinationQuery { source, destination, port, .. } = query;
+    let subject = Subject { source, destination, peer: PeerName::local(), port };
     let mut findings = facts.findings(&subject);
     // Drop `intention.unreadable`, which always appears because `read_paths` reads no intentions.
     findings.retain(|it| it.status != Status::Ok && it.code != Code::IntentionUnreadable);

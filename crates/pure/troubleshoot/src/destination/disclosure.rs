@@ -11,6 +11,7 @@ use model::{
     NodeName, PeerName, QualifiedName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     intention::Caller,
+    mesh::port::is_valid_name,
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,9 @@ pub struct Inquiry {
     /// A service of the sender. The stream, not the inquiry, determines its peer.
     pub source: QualifiedName,
     pub destination: QualifiedName,
+    /// The port that the source names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     /// `true` if the peer should reply without making test connections.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_passive: bool,
@@ -46,7 +50,8 @@ pub struct Inquiry {
 impl Inquiry {
     pub fn about(subject: &Subject, is_passive: bool) -> Self {
         let source = service_name(&subject.source.service);
-        Self { source, destination: service_name(&subject.destination), is_passive }
+        let destination = service_name(&subject.destination);
+        Self { source, destination, port: subject.port.clone(), is_passive }
     }
 
     /// Returns the permissions for seeing a peer's reply: `peering:read`, and read access to all
@@ -68,7 +73,8 @@ impl Inquiry {
         let names: [&str; 4] =
             [&source.namespace, &source.name, &destination.namespace, &destination.name];
         let is_single = |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && name != "*";
-        let is_valid = names.into_iter().all(is_single);
+        let is_valid =
+            names.into_iter().all(is_single) && inquiry.port.as_deref().is_none_or(is_valid_name);
         is_valid.then_some(inquiry)
     }
 
@@ -83,7 +89,7 @@ impl Inquiry {
     ) -> (Facts, GatewayDials) {
         let source = Caller { peer, service: service_in(&default_name(), &self.source) };
         let destination = service_in(&partition, &self.destination);
-        let query = DestinationQuery { source, destination, datacenter, default };
+        let query = DestinationQuery { source, destination, port: self.port, datacenter, default };
         let reader = Reader::new(store);
         let (mut facts, dials) = query.read_without_export_hints(&reader, leader);
         facts.hides_instances = peering::hides_instances(&reader, &partition, &query.source.peer);
@@ -146,6 +152,8 @@ impl Facts {
             partition: plain_name(&self.partition),
             is_exported: self.is_exported,
             cannot_write: self.cannot_write,
+            is_about_port: self.is_about_port,
+            other_ports: self.other_ports.as_ref().map(|it| Box::new(it.restricted())),
             gateways: restricted_paths(&self.gateways, true),
             targets: self.targets.iter().take(MAX_TARGETS).map(target).collect(),
             is_routed: self.is_routed,
@@ -173,7 +181,8 @@ pub fn cached_peer_facts(
         return None;
     }
     let row = reader.query_unfiltered(&PeeringGet { partition, name: subject.peer.clone() })?;
-    Facts::from_reply(&leader.peer_reply(&row.peering.id, &Inquiry::about(subject, true).encode())?)
+    let reply = leader.peer_reply(&row.peering.id, &Inquiry::about(subject, true).encode())?;
+    Some(Facts::from_reply(&reply)?.about(subject))
 }
 
 /// Keeps only the names that the peer imports anyway: those of the export's own instances and their

@@ -15,10 +15,11 @@ use super::{
     observations::{Observation, Observations},
     proxies::{PathKind, Proxies, Proxy},
     reachability::{GatewayDials, Reachability},
-    wording::service_in,
+    wording::{Subject, service_in},
 };
 use crate::{
     observed::{may_read, proxy_traffic},
+    ports::may_include,
     traffic::Hop,
 };
 
@@ -29,6 +30,16 @@ impl Facts {
             let is_gateway = it.kind == PathKind::MeshGateway;
             (if is_gateway { Hop::Gateway } else { Hop::Destination }, &it.flow)
         })
+    }
+
+    /// Drops the calls that an earlier release has reported for the default port, if `subject`
+    /// names a port.
+    #[must_use]
+    pub fn about(mut self, subject: &Subject) -> Self {
+        if subject.port.is_some() && !self.is_about_port {
+            self.observations = Observations::default();
+        }
+        self
     }
 
     /// Returns `true` if [`Self::flows`] has every call that reached the destination.
@@ -81,14 +92,14 @@ impl Facts {
         &mut self,
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
-        (caller, destination): (&Caller, &Service),
+        (caller, destination, port): (&Caller, &Service, Option<&str>),
         proxies: &Proxies,
     ) {
         let Service { name, tenancy } = &caller.service;
         let is_local = caller.peer.is_local();
         let partition = if is_local { &tenancy.partition } else { &self.partition };
         let source = FlowEnd::new(&caller.peer, partition, &tenancy.namespace, name);
-        let observer = Observer { reader, leader, source: &source };
+        let observer = Observer { reader, leader, source: &source, port };
         let mut all = Vec::new();
         let is_admitted = self.targets.iter().any(Target::admits_source);
         for gateway in &proxies.gateways {
@@ -115,6 +126,7 @@ struct Observer<'a, 's> {
     reader: &'a Reader<'s>,
     leader: &'a dyn LeaderView,
     source: &'a FlowEnd,
+    port: Option<&'a str>,
 }
 
 impl Observer<'_, '_> {
@@ -142,7 +154,10 @@ impl Observer<'_, '_> {
                     proxy.kind == PathKind::Sidecar || flow.latest.failed_for(Reason::FileLimit) > 0
                 }
             };
-            flow.key.direction == Direction::Inbound && is_wanted && is_to_service
+            flow.key.direction == Direction::Inbound
+                && is_wanted
+                && is_to_service
+                && may_include(&flow.key, proxy.kind == PathKind::MeshGateway, self.port)
         });
         let observations = flows.map(|flow| Observation {
             kind: proxy.kind,

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use super::proxies::PathKind;
 use super::{observations::Observations, reachability::Reachability};
+use crate::ports::Offered;
 
 /// Maximum number of discovery chain targets that are diagnosed.
 pub(super) const MAX_TARGETS: usize = 8;
@@ -32,6 +33,12 @@ pub struct Facts {
     pub(super) is_exported: bool,
     /// `true` if the leader cannot write, so that the other facts may be outdated.
     pub(super) cannot_write: bool,
+    /// `true` if the facts are those of the port that the call names. Release 0.6.0 ignores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_about_port: bool,
+    /// The destination's ports, if the call names another one. There are no targets then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) other_ports: Option<Box<Offered>>,
     /// The mesh gateways through which a peer's calls arrive.
     pub(super) gateways: Paths,
     /// The services at which calls end. Empty if a discovery chain leaves the cluster.

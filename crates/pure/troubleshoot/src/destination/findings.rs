@@ -9,6 +9,7 @@ use super::{
 use crate::{
     commands::{Command, Scope},
     health::availability,
+    ports::Offered,
     report::{Code, Finding, Status},
 };
 
@@ -32,7 +33,8 @@ impl Facts {
         let destination = service_in(&self.partition, &service_name(destination));
         let view = View { facts: self, subject };
         let (source, destination) = view.ends(&destination)?;
-        let trace = Command::trace(source, destination);
+        let port = subject.port.as_deref().unwrap_or_default();
+        let trace = Command::trace_port(source, destination, port);
         (!peer.is_local()).then(|| {
             format!("Check output, reasons and near misses are shown only in {peer}, by `{trace}`.")
         })
@@ -57,6 +59,7 @@ impl<'a> View<'a> {
             let summary = format!("the servers of {} cannot write", subject.peer);
             findings.push(Finding::new(Code::DestinationCannotWrite, summary));
         }
+        findings.extend(self.unknown_port(&name));
         if facts.gateways != Paths::default() {
             let owner = Owner { label: "the mesh gateways", namespace: DEFAULT };
             let mut hops = evaluate(&facts.gateways, owner);
@@ -78,6 +81,15 @@ impl<'a> View<'a> {
             findings.push(Finding::new(Code::DestinationUnchecked, summary));
         }
         findings
+    }
+
+    fn unknown_port(self, name: &str) -> Option<Finding> {
+        let port = self.subject.port.as_deref()?;
+        if !self.facts.is_about_port {
+            let finding = Offered::default().finding(name, port, false);
+            return Some(finding.fix("Upgrade its servers: their release has no named ports."));
+        }
+        Some(self.facts.other_ports.as_ref()?.finding(name, port, false))
     }
 
     fn crosses_peering(self) -> bool {
@@ -155,6 +167,13 @@ impl<'a> View<'a> {
             }
             vec![finding]
         };
+        let is_at_port =
+            |it: &&mut Finding| matches!(it.code, Code::ApplicationRefused | Code::ApplicationTls);
+        if let Some((finding, port)) =
+            findings.iter_mut().find(is_at_port).zip(self.subject.port.as_ref())
+        {
+            finding.summary += &format!(" at port {port}");
+        }
         findings.push(match &target.access {
             Some(access) => self.intention(access, &label, name.as_ref()),
             None => {

@@ -40,6 +40,7 @@ use crate::{
     address::ServerMachines,
     extensions::Filters,
     groups::{self, ExportConsumers},
+    ports::{Offered, is_offered_by},
     proxies::{ProxyReport, ProxyStatusQuery},
 };
 
@@ -51,6 +52,9 @@ pub struct DestinationQuery {
     /// because a local source resolves it itself.
     pub source: Caller,
     pub destination: Service,
+    /// The port that the call names. No discovery chain applies to such a call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     /// The agent's datacenter, which the store does not record.
     pub datacenter: Str,
     /// Policy for connections that match no intention, from the agent's configuration.
@@ -122,7 +126,8 @@ impl DestinationQuery {
                 target.hints.extend(self.link_hint(reader, name));
             }
         }
-        facts.observe(reader, leader, (&self.source, &self.destination), &proxies);
+        let call = (&self.source, &self.destination, self.port.as_deref());
+        facts.observe(reader, leader, call, &proxies);
         let dials = facts.gateway_dials(&proxies);
         (facts, dials)
     }
@@ -143,7 +148,16 @@ impl DestinationQuery {
         let partition = self.partition();
         let peer = &self.source.peer;
         let name = service_name(&self.destination);
-        let mut facts = Facts { is_exported: true, ..self.unexported() };
+        let mut facts = Facts {
+            is_exported: true,
+            is_about_port: self.port.is_some(),
+            other_ports: self.other_ports(reader, &name).map(Box::new),
+            ..self.unexported()
+        };
+        // A peer must neither cause a connection to a port that it is not offered, nor learn of it.
+        if facts.other_ports.is_some() {
+            return (facts, proxies);
+        }
         let gateways = if !peer.is_local() && is_mesh_service(reader, partition, &name) {
             let mut gateways = reader.mesh_gateways(partition);
             let query = PeeringGet { partition: partition.clone(), name: peer.clone() };
@@ -172,6 +186,7 @@ impl DestinationQuery {
                 servers,
                 leader,
                 only_passing: false,
+                port: None,
                 extensions,
             })
         };
@@ -182,7 +197,10 @@ impl DestinationQuery {
         } else {
             Paths { is_hidden: true, ..Paths::default() }
         };
-        if let Some(chain) = export_chain(reader, partition, &name, &self.datacenter) {
+        if self.port.is_some() {
+            let target = self.target(reader, leader, &name, &Subset::default(), None);
+            (facts.targets, proxies.targets) = [target].into_iter().unzip();
+        } else if let Some(chain) = export_chain(reader, partition, &name, &self.datacenter) {
             let start = chain.nodes.get(&chain.start_node);
             let resolvers = used_resolvers(&chain);
             if let Some(ChainNode::Router { routes, .. }) = start {
@@ -196,6 +214,22 @@ impl DestinationQuery {
             (facts.targets, proxies.targets) = targets.collect::<Option<_>>().unwrap_or_default();
         }
         (facts, proxies)
+    }
+
+    /// Returns the ports of the destination, if it has proxies and they do not offer the call's.
+    fn other_ports(&self, reader: &Reader<'_>, name: &QualifiedName) -> Option<Offered> {
+        let port = self.port.as_deref()?;
+        let mut proxies = reader.sidecars(self.partition(), name);
+        proxies.extend(terminating_gateways(reader, self.partition(), name));
+        if proxies.is_empty() || !self.may_read_all(reader, &proxies) {
+            return None;
+        }
+        let offered = if self.source.peer.is_local() {
+            Offered::by_proxies(&proxies, port)
+        } else {
+            Offered::to_peers(reader, self.partition(), name, port)
+        };
+        (!offered.contains(port)).then_some(offered)
     }
 
     const fn partition(&self) -> &Str {
@@ -283,10 +317,14 @@ impl DestinationQuery {
         }
 
         let instances = reader.exported_instances(self.partition(), name);
-        let sidecars = reader.sidecars(self.partition(), name);
-        let gateways = terminating_gateways(reader, self.partition(), name);
+        let mut sidecars = reader.sidecars(self.partition(), name);
+        let mut gateways = terminating_gateways(reader, self.partition(), name);
         if ![&instances, &sidecars, &gateways].iter().all(|rows| self.may_read_all(reader, rows)) {
             return (target, Vec::new());
+        }
+        if let Some(port) = &self.port {
+            sidecars.retain(|row| is_offered_by(row, port));
+            gateways.clear();
         }
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
         let only_passing = subset.only_passing;
@@ -299,6 +337,7 @@ impl DestinationQuery {
             servers,
             leader,
             only_passing,
+            port: self.port.as_deref(),
             extensions: &filters,
         };
         let applications = Applications::new(&instances);

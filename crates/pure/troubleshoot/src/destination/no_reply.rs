@@ -35,7 +35,7 @@ pub struct NoReply {
 impl NoReply {
     /// Reports that the peer's hops are unknown. The commands only read, and Consul has them too.
     pub fn finding(&self, subject: &Subject) -> Finding {
-        let Subject { source, destination, peer } = subject;
+        let Subject { source, destination, peer, .. } = subject;
         let name = qualified(destination);
         let reason = match self.reason {
             Unchecked::NotConnected => "it is not connected",

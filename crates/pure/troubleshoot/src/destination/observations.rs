@@ -123,7 +123,12 @@ impl Observation {
             service: None,
             clues: clues.map(|(reason, clue)| (*reason, clue.restricted())).collect(),
             flow: Flow {
-                key: FlowKey { direction: Direction::Inbound, source, destination: None },
+                key: FlowKey {
+                    direction: Direction::Inbound,
+                    source,
+                    destination: None,
+                    port: None,
+                },
                 is_http: flow.is_http,
                 recent: counts(&flow.recent),
                 period: if is_own { flow.period } else { Duration::ZERO },

@@ -31,6 +31,8 @@ pub(super) struct Rows<'r> {
     pub(super) servers: Option<&'r ServerMachines>,
     pub(super) leader: &'r dyn LeaderView,
     pub(super) only_passing: bool,
+    /// The port that the call names, which the proxy lists.
+    pub(super) port: Option<&'r str>,
     /// The Envoy extensions that config entries give to the service behind the proxy.
     pub(super) extensions: &'r Filters,
 }
@@ -248,6 +250,18 @@ impl<'r> Rows<'r> {
         if !matches!(self.kind, PathKind::Sidecar | PathKind::TerminatingGateway) {
             return None;
         }
+        if let Some(number) = self.named_port() {
+            // The catalog has no definition of an agent's check, but its output names the target.
+            let target = format!(":{number}");
+            let names_port = |check: &HealthCheck| {
+                let mut rests = check.output.split(&target).skip(1);
+                rests.any(|rest| !rest.starts_with(|it: char| it.is_ascii_digit()))
+            };
+            let is_checked =
+                self.application.is_some_and(|it| it.checks.iter().any(|check| names_port(check)));
+            let evidence = format!("No health check is known to test port {number}.");
+            return (!is_checked).then_some((Fault::OtherAddress, self.proxy, evidence));
+        }
         if let Some(registered) = self.other_registered_port() {
             let port = self.proxy.service.proxy.local_service_port;
             let evidence =
@@ -273,9 +287,17 @@ impl<'r> Rows<'r> {
             && checks.all(|check| check.output.contains(&target))
     }
 
+    /// Returns the number of the application's port that the call names, unless it is the default.
+    fn named_port(self) -> Option<u16> {
+        let name = self.port?;
+        let proxy = &self.proxy.service.proxy;
+        let listed = proxy.local_service_ports.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+        Some(listed?.port).filter(|number| *number != proxy.local_service_port)
+    }
+
     pub(super) fn other_registered_port(self) -> Option<u16> {
         let proxy = &self.proxy.service.proxy;
-        let port = self.application?.service.port;
+        let port = self.application.filter(|_| self.named_port().is_none())?.service.port;
         let is_tcp_sidecar =
             self.kind == PathKind::Sidecar && proxy.local_service_socket_path.is_empty();
         (is_tcp_sidecar && port != 0 && port != proxy.local_service_port).then_some(port)
@@ -301,7 +323,7 @@ impl<'r> Rows<'r> {
         is_dialable.then(|| Application {
             node_address: node.address.clone(),
             ip,
-            port: proxy.local_service_port,
+            port: self.named_port().unwrap_or(proxy.local_service_port),
             is_registered_port: self.other_registered_port().is_none(),
         })
     }

@@ -29,6 +29,7 @@ mod features;
 mod groups;
 mod hidden;
 mod observed;
+mod ports;
 
 const DENY: DefaultPolicy = DefaultPolicy::Implied(false);
 
@@ -78,13 +79,13 @@ fn caller(peer: &str) -> Caller {
 
 fn subject(source_peer: &str, peer: &str) -> Subject {
     let destination = Service::in_default_tenancy("api");
-    Subject { source: caller(source_peer), destination, peer: peer.into() }
+    Subject { source: caller(source_peer), destination, peer: peer.into(), port: None }
 }
 
 fn query(peer: &str) -> DestinationQuery {
     let source = caller(peer);
     let destination = Service::in_default_tenancy("api");
-    DestinationQuery { source, destination, datacenter: "dc1".into(), default: DENY }
+    DestinationQuery { source, destination, port: None, datacenter: "dc1".into(), default: DENY }
 }
 
 fn last(findings: &[Finding]) -> &Finding {
@@ -185,7 +186,12 @@ impl East {
 
     fn reply(&self) -> String {
         let name = QualifiedName::in_default_namespace;
-        let inquiry = Inquiry { source: name("web"), destination: name("api"), is_passive: false };
+        let inquiry = Inquiry {
+            source: name("web"),
+            destination: name("api"),
+            port: None,
+            is_passive: false,
+        };
         let inquiry = Inquiry::decode(&inquiry.encode()).unwrap();
         let (facts, _) =
             inquiry.read(&self.0, self, ("default".into(), "west".into()), "dc1".into(), DENY);
@@ -538,7 +544,8 @@ fn drops_text_and_odd_names_from_a_reply() {
 #[test]
 fn rejects_inquiry_with_wildcard() {
     let name = QualifiedName::in_default_namespace;
-    let inquiry = Inquiry { source: name("web"), destination: name("*"), is_passive: false };
+    let inquiry =
+        Inquiry { source: name("web"), destination: name("*"), port: None, is_passive: false };
     assert_eq!(Inquiry::decode(&inquiry.encode()), None);
 }
 

@@ -24,17 +24,24 @@ pub struct Subject {
     pub destination: Service,
     /// Local name of the destination's peer. Empty if the destination is in this cluster.
     pub peer: PeerName,
+    /// The port that the call names.
+    pub port: Option<Str>,
 }
 
 impl Subject {
     /// Returns the subject for the calls between two ends, of which at most one is at a peer.
     pub fn between(source: &FlowEnd, destination: &FlowEnd) -> Self {
-        let service = |end: &FlowEnd| service_in(&end.partition, &end.service);
         Self {
-            source: Caller { peer: source.peer.clone(), service: service(source) },
-            destination: service(destination),
+            source: caller_of(source),
+            destination: service_in(&destination.partition, &destination.service),
             peer: destination.peer.clone(),
+            port: None,
         }
+    }
+
+    #[must_use]
+    pub fn at_port(self, port: Option<Str>) -> Self {
+        Self { port, ..self }
     }
 }
 

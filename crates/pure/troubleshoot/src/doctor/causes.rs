@@ -12,7 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use model::{NodeName, PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd};
+use model::{NodeName, PeerName, ServiceKind, Str, Timestamp, mesh::traffic::FlowEnd};
 use serde::Deserialize;
 
 use super::harm::{Basis, ProxyUsage, is_independent_of_gateways, key_of};
@@ -39,6 +39,8 @@ const INTERRUPTED: &str = "It passes no health check, and its service made calls
 pub struct Call {
     pub source: Option<FlowEnd>,
     pub destination: Option<FlowEnd>,
+    /// The port that the calls name.
+    pub port: Option<Str>,
     /// The cause, as far as the servers know it without a trace.
     pub finding: Finding,
     /// The figures of the failed calls. `None` if no proxy has reported a failure.
@@ -54,6 +56,7 @@ impl Call {
         Self {
             source: Some(source),
             destination: Some(destination),
+            port: None,
             finding,
             symptom: None,
             is_unused: false,
@@ -74,7 +77,8 @@ impl Call {
             end.map_or_else(|| unknown.to_owned(), ToString::to_string)
         };
         let source = name(self.source.as_ref(), "an unknown caller");
-        format!("{source} -> {}", name(self.destination.as_ref(), "no service"))
+        let destination = name(self.destination.as_ref(), "no service");
+        format!("{source} -> {}", crate::ports::label(destination, self.port.as_deref()))
     }
 }
 
@@ -282,7 +286,7 @@ impl Causes {
                 continue;
             }
             let Finding { code, summary, .. } = &call.finding;
-            let key = (code.clone(), summary.clone(), call.destination.clone());
+            let key = (code.clone(), summary.clone(), call.destination.clone(), call.port.clone());
             groups.entry(key).or_insert_with(|| Cause::new(call.finding.clone(), None)).add(call);
         }
         causes.groups = groups.into_values().collect();
@@ -471,7 +475,7 @@ impl Causes {
     }
 
     /// Adds the changes on the path of each cause's first failing call. Call it after all merging.
-    pub fn add_changes(&mut self, requester: &state::Reader<'_>, datacenter: &model::Str) {
+    pub fn add_changes(&mut self, requester: &state::Reader<'_>, datacenter: &Str) {
         let all = self.proxies.iter_mut().chain(&mut self.groups);
         let dated = all.filter_map(|Cause { finding, calls, .. }| {
             let starts = calls.iter().filter_map(|call| {

@@ -21,6 +21,7 @@ use state::{
 };
 
 use super::{
+    caller_header::CallerHeaders,
     causes::{Call, folded_end},
     harm::ProxyUsage,
 };
@@ -47,6 +48,7 @@ pub struct Unobserved {
     /// The calls of every upstream, as source and destination.
     pub declared: BTreeSet<(FlowEnd, FlowEnd)>,
     pub usage: ProxyUsage,
+    pub caller_headers: CallerHeaders,
     /// `true` if ACLs may hide services or nodes.
     pub is_partial: bool,
 }
@@ -58,7 +60,7 @@ impl Query for UnobservedQuery {
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Unobserved {
         let tenancy = Tenancy::of_partition(&self.partition);
-        let mut links = Links::read(reader, &tenancy, &self.datacenter, None).all;
+        let mut links = Links::read(reader, &tenancy, &self.datacenter, None).into_ports();
         // The failover is unknown for prepared queries, and for callers without upstreams.
         let undeclared =
             links.iter().filter(|it| it.origin == Origin::Intention || it.destination.is_query);
@@ -107,7 +109,8 @@ impl Query for UnobservedQuery {
             calls.extend(lost_sidecars(leader, &instances));
         }
         let declared = links.iter().map(|it| (end(&it.source), end(upstream(it)))).collect();
-        Unobserved { calls, declared, usage, is_partial }
+        let caller_headers = CallerHeaders::read(reader, leader, &instances);
+        Unobserved { calls, declared, usage, caller_headers, is_partial }
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
@@ -127,22 +130,25 @@ impl Query for UnobservedQuery {
     }
 }
 
-/// Returns `true` if a proxy has reported calls from `source` to `destination`, or if an upstream
-/// leads there. Both ends are case-folded.
+/// Returns `true` if a proxy has reported calls from `source` to `port` of `destination`, or if an
+/// upstream leads there. Both ends are case-folded.
 pub fn is_known_call(
     reader: &Reader<'_>,
     leader: &dyn LeaderView,
     datacenter: &Str,
     source: &FlowEnd,
     destination: &FlowEnd,
+    port: Option<&str>,
 ) -> bool {
-    let pairs = leader.histories(source).into_iter().filter(|it| it.source.matches(source));
+    let pairs = leader.histories(source).into_iter();
+    let pairs = pairs.filter(|it| it.source.matches(source) && it.port.as_deref() == port);
     if pairs.filter_map(|it| it.destination).any(|it| it.matches(destination)) {
         return true;
     }
     let tenancy = Tenancy::of_partition(&source.partition);
-    let links = Links::read(reader, &tenancy, datacenter, None).all;
-    links.iter().any(|it| end(&it.source) == *source && end(&it.destination) == *destination)
+    let links = Links::read(reader, &tenancy, datacenter, None).into_ports();
+    let mut links = links.iter().filter(|it| it.port.as_deref() == port);
+    links.any(|it| end(&it.source) == *source && end(&it.destination) == *destination)
 }
 
 /// Returns whether the upstreams of a stopped sidecar had calls in its last minute. Its agent marks
@@ -228,7 +234,10 @@ fn with_failover(links: &[Link], standbys: &Standbys) -> BTreeSet<FlowEnd> {
     let mut services: BTreeSet<FlowEnd> = standbys.iter().map(|it| it.1.clone()).collect();
     for link in links {
         let pair = (end(&link.source), end(&link.destination));
-        if link.origin != Origin::Upstream || link.upstreams.len() > 1 || !standbys.contains(&pair)
+        if link.origin != Origin::Upstream
+            || link.upstreams.len() > 1
+            || link.port.is_some()
+            || !standbys.contains(&pair)
         {
             services.remove(&pair.1);
         }
@@ -261,14 +270,19 @@ fn dead_ends(
     let call = |(link, error): (&Link, UpstreamError)| {
         let pair = (end(&link.source), end(upstream(link)));
         let to = end(&link.destination);
-        let finding = if standbys.contains(&pair) {
+        let has_standby = link.port.is_none() && standbys.contains(&pair);
+        let finding = if has_standby {
             Finding::new(Code::RouteFailedOver, format!("calls fail over from {to}: {error}"))
         } else {
             let facts = paths.endpoints(reader, leader, link);
             root_cause(&paths.causes(reader, leader, &link.subject(), facts))?.clone()
         };
-        let routed_to = Some(to.peer).filter(|it| !it.is_local() && !standbys.contains(&pair));
-        Some(Call { routed_to, ..Call::predicted(pair.0, pair.1, finding) })
+        let routed_to = Some(to.peer).filter(|it| !it.is_local() && !has_standby);
+        Some(Call {
+            routed_to,
+            port: link.port.clone(),
+            ..Call::predicted(pair.0, pair.1, finding)
+        })
     };
     let calls = failing.into_iter().filter_map(call).collect();
     (calls, standbys)

@@ -39,6 +39,10 @@ impl ServiceRef {
         }
     }
 
+    pub fn of_end(end: &FlowEnd) -> Self {
+        Self::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
+    }
+
     pub fn from_target(target: &ChainTarget, local_datacenter: &str) -> Self {
         Self::new(&target.peer, &target.partition, &target.namespace, &target.service)
             .in_datacenter(&target.datacenter, local_datacenter)

@@ -6,10 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{QualifiedName, mesh::traffic::FlowEnd};
+use model::{
+    QualifiedName,
+    mesh::traffic::{Flow, FlowEnd},
+};
 use state::Reader;
 
-use super::{Pair, PairFlows, Targets};
+use super::{Pair, PairFlows, flows::Targets};
 use crate::traffic::Hop;
 
 #[derive(Debug)]
@@ -25,7 +28,10 @@ impl<'f> CalledNames<'f> {
     pub fn read(reader: &Reader<'_>, all: &'f PairFlows) -> Self {
         let seen_at = |wanted: Hop| {
             let pairs = all.flows.iter();
-            pairs.filter(move |it| it.1.iter().any(|flow| flow.0 == wanted)).map(|it| it.0)
+            let is_seen = move |(hop, flow): &(Hop, Flow)| {
+                *hop == wanted && (wanted == Hop::Source || flow.key.port.is_none())
+            };
+            pairs.filter(move |it| it.1.iter().any(is_seen)).map(|it| it.0)
         };
         let routed = seen_at(Hop::Gateway).filter_map(|pair| pair.1.as_ref());
         let routed: BTreeSet<&FlowEnd> = routed.filter(|it| it.peer.is_local()).collect();
@@ -40,10 +46,12 @@ impl<'f> CalledNames<'f> {
     }
 
     /// See [`model::mesh::history::KnownPair::called`].
-    pub fn of(&self, pair: &Pair) -> Option<QualifiedName> {
+    pub fn of(&self, pair: &Pair, port: Option<&str>) -> Option<QualifiedName> {
         let (Some(source), Some(destination)) = pair else { return None };
         let mut flows = self.all.flows.get(pair).into_iter().flatten();
-        let called = if flows.any(|(hop, _)| *hop < Hop::Destination) {
+        let called = if port.is_some()
+            || flows.any(|(hop, flow)| *hop < Hop::Destination && flow.key.port.is_none())
+        {
             destination
         } else if source.peer.is_local() {
             Some(destination).filter(|_| !self.callers.contains(source))?

@@ -26,7 +26,7 @@ use state::{
     query::{LeaderView, PeeringGet},
 };
 
-use super::{Pair, PairFlows, Targets, TrafficQuery, Verdict, verdict::is_denied};
+use super::{PairFlows, PairPort, TrafficQuery, Verdict, flows::Targets, verdict::is_denied};
 use crate::{
     authorization,
     call::{PathFacts, StoredPaths},
@@ -34,6 +34,7 @@ use crate::{
     destination::{Subject, caller_of, service_in},
     health::mesh_endpoints_query,
     observed::{may_read, may_read_history},
+    ports::Offered,
     report::{Code, Finding, Group, Status},
 };
 
@@ -53,6 +54,8 @@ enum Barrier {
     Terms(Box<Finding>),
     /// The name that the source calls is not exported to its peer.
     NoExport(FlowEnd),
+    /// The service does not offer this port to peers.
+    NoPort(FlowEnd, Str),
     /// The intentions of every target deny the calls. This is the first target.
     Intentions(FlowEnd),
 }
@@ -64,9 +67,9 @@ pub(super) fn read(
     leader: &dyn LeaderView,
     query: &TrafficQuery,
     (all, verdicts): (&PairFlows, &[Verdict<'_>]),
-) -> BTreeMap<Pair, Ended> {
-    let verdicts: BTreeMap<&Pair, &Verdict<'_>> =
-        verdicts.iter().map(|it| (&it.pair, it)).collect();
+) -> BTreeMap<PairPort, Ended> {
+    let verdicts: BTreeMap<_, &Verdict<'_>> =
+        verdicts.iter().map(|it| ((it.pair.clone(), it.port.clone()), it)).collect();
     let store = Reader::new(reader.store());
     let mut barriers = Barriers::new(&store, leader, &query.datacenter);
     let sees_history = may_read_history(reader, &query.partition);
@@ -76,7 +79,8 @@ pub(super) fn read(
         if !query.selects(&pair) {
             continue;
         }
-        let seen = verdicts.get(&pair).map(|it| &it.assessment);
+        let key = (pair, known.port.clone());
+        let seen = verdicts.get(&key).map(|it| &it.assessment);
         // The reports are more recent than the history.
         let succeeded = seen.filter(|it| it.latest.failed() == 0).and_then(|it| it.last_call_age);
         let last_call_age = succeeded.map_or(known.success_age, |age| age.min(known.success_age));
@@ -86,7 +90,7 @@ pub(super) fn read(
         {
             continue;
         }
-        let was_denied = all.of(&pair).any(|(_, it)| it.key.source.is_some() && is_denied(it));
+        let was_denied = all.of(&key.0).any(|(_, it)| it.key.source.is_some() && is_denied(it));
         let Some(barrier) = barriers.find(&known, was_denied) else { continue };
         if !(sees_history
             && may_read(reader, &known.source)
@@ -100,7 +104,7 @@ pub(super) fn read(
             .describe(reader, &query.partition)
             .effect("No call has succeeded.")
             .since(Timestamp(leader.now().0.saturating_sub(age).max(0)));
-        found.insert(pair, Ended { finding, is_http: known.is_http, last_call_age });
+        found.insert(key, Ended { finding, is_http: known.is_http, last_call_age });
     }
     found
 }
@@ -133,10 +137,10 @@ impl<'a, 's> Barriers<'a, 's> {
 
     /// `was_denied` is set if a proxy has denied the pair's latest calls.
     fn find(&mut self, pair: &KnownPair, was_denied: bool) -> Option<Barrier> {
-        let KnownPair { source, destination, called, .. } = pair;
+        let KnownPair { source, destination, port, called, .. } = pair;
         let called = called.clone().map(|service| FlowEnd { service, ..destination.clone() });
         if source.peer.is_local() {
-            let targets = self.targets(&called?);
+            let targets = self.targets(&called?, port.as_ref());
             // The pair has ended only if no target remains.
             let each = targets.iter().map(|target| match self.at_peering(source, target) {
                 Ok(()) => self.at_intentions(source, target, was_denied),
@@ -151,8 +155,11 @@ impl<'a, 's> Barriers<'a, 's> {
             if !self.is_exported(&called, &source.peer) {
                 return Some(Barrier::NoExport(called));
             }
+            if let Some(port) = port.as_ref().filter(|it| self.withholds(&called, it)) {
+                return Some(Barrier::NoPort(called, port.clone()));
+            }
             // Without a mesh gateway, a peer's calls bypass the discovery chain.
-            let mut targets = self.targets(&called);
+            let mut targets = self.targets(&called, port.as_ref());
             targets.insert(destination.clone());
             let each = targets.iter().map(|it| self.at_intentions(source, it, was_denied));
             each.collect::<Option<Vec<_>>>()?.into_iter().next()
@@ -207,7 +214,16 @@ impl<'a, 's> Barriers<'a, 's> {
         consumers.contains(peer)
     }
 
-    fn targets(&mut self, called: &FlowEnd) -> BTreeSet<FlowEnd> {
+    /// A service without sidecars has findings of its own.
+    fn withholds(&self, FlowEnd { partition, service, .. }: &FlowEnd, port: &str) -> bool {
+        self.store.has_proxy(partition, service)
+            && !Offered::to_peers(self.store, partition, service, port).contains(port)
+    }
+
+    fn targets(&mut self, called: &FlowEnd, port: Option<&Str>) -> BTreeSet<FlowEnd> {
+        if port.is_some() {
+            return [called.clone()].into();
+        }
         let read = || {
             let chain = Targets::read(self.store, called, self.datacenter);
             chain.map_or_else(|| [called.clone()].into(), |it| it.in_use)
@@ -235,7 +251,9 @@ impl Barrier {
         };
         let is_hidden = match &self {
             Self::NoPeering(_) | Self::Terms(_) => lacks(Resource::Peering),
-            Self::NoExport(end) => lacks(Resource::Mesh) || !may_read(reader, end),
+            Self::NoExport(end) | Self::NoPort(end, _) => {
+                lacks(Resource::Mesh) || !may_read(reader, end)
+            }
             Self::Intentions(end) => !may_read(reader, end),
         };
         if is_hidden {
@@ -255,6 +273,11 @@ impl Barrier {
                 let undo = undo_advice(&tenancy, ExportedServices::KIND, partition);
                 ended(&format!("{end} is no longer exported to their peer"))
                     .fix(format!("{undo} {EXPIRY}"))
+            }
+            Self::NoPort(end, port) => {
+                ended(&format!("{end} no longer offers port {port} to peers")).fix(format!(
+                    "`consul troubleshoot call -port {port}` for this pair says why. {EXPIRY}"
+                ))
             }
             Self::Intentions(end) => {
                 let service = service_in(&end.partition, &end.service);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesh::DefaultPolicy;
 use model::{
-    Scope, ServiceKind,
+    Scope, ServiceKind, Str,
     mesh::central_config::merge_central_config,
     mesh::traffic::{Flow, FlowEnd, FlowState, Reason},
 };
@@ -13,7 +13,7 @@ use state::{
     query::{ConfigEntryList, KeyListPolicy, LeaderView, Query},
 };
 
-use super::{Pair, PairFlows};
+use super::{Pair, PairFlows, flows::add_figures};
 use crate::{
     call::{
         PathFacts, StoredPaths, root_cause,
@@ -26,7 +26,7 @@ use crate::{
         service_in,
     },
     health::mesh_endpoints_query,
-    links::{Chains, Link},
+    links::{Chains, Link, Origin, ROUTING_KINDS, ServiceRef},
     report::{Code, Finding, Status},
     traffic::{Assessment, Cause, Context, DeniedBy, Hop, assess, assess_with},
 };
@@ -34,6 +34,8 @@ use crate::{
 #[derive(Debug)]
 pub struct Verdict<'f> {
     pub pair: Pair,
+    /// The port that the calls name.
+    pub port: Option<Str>,
     pub assessment: Assessment,
     /// `true` if a peer's report could change the assessment, and has not arrived.
     pub lacks_peer_reply: bool,
@@ -42,15 +44,43 @@ pub struct Verdict<'f> {
 }
 
 impl PairFlows {
+    /// Returns the verdict on the worst port of a pair, with the figures of all ports.
     pub fn verdict(
         &self,
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
         pair: &Pair,
     ) -> Verdict<'_> {
+        let mut ports = self.verdicts(reader, leader, pair);
+        ports.sort_by_key(|it| (it.status().severity(), it.assessment.state));
+        let mut worst = ports.pop().unwrap_or_else(|| self.verdict_at(reader, leader, pair, None));
+        for other in &ports {
+            add_figures(&mut worst.assessment, &other.assessment);
+        }
+        worst
+    }
+
+    /// Returns one verdict for each port that a pair's calls name.
+    pub fn verdicts(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        pair: &Pair,
+    ) -> Vec<Verdict<'_>> {
+        let ports = self.ports(pair).into_iter();
+        ports.map(|port| self.verdict_at(reader, leader, pair, port)).collect()
+    }
+
+    pub(crate) fn verdict_at(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        pair: &Pair,
+        port: Option<Str>,
+    ) -> Verdict<'_> {
         let assessment = match pair {
             (None, destination) => {
-                let mut found = self.assess_unknown_source(pair);
+                let mut found = self.assess_unknown_source(pair, port.as_deref());
                 // Envoy dials the application before the handshake, so also for a TCP health check.
                 let is_dial =
                     |it: Cause| (it.hop, it.reason) == (Hop::Destination, Reason::ConnectFailed);
@@ -61,12 +91,13 @@ impl PairFlows {
             (Some(_), None) => {
                 let own = self.flows.iter().filter(|(it, _)| it.0 == pair.0 && it.1.is_some());
                 let routed = own.flat_map(|(_, flows)| flows).filter(|it| it.0 == Hop::Source);
-                assess(self.of(pair)).among(routed.map(|(_, flow)| flow))
+                assess(self.at_port(pair, port.as_deref())).among(routed.map(|(_, flow)| flow))
             }
-            (Some(_), Some(_)) => assess(self.of(pair)),
+            (Some(_), Some(_)) => assess(self.at_port(pair, port.as_deref())),
         };
         let mut verdict = Verdict {
             pair: pair.clone(),
+            port: port.clone(),
             assessment,
             lacks_peer_reply: false,
             at_peer: None,
@@ -74,7 +105,7 @@ impl PairFlows {
         };
         verdict.add_context(reader, leader);
         // Other proxies' successes say nothing about the calls of a source that has gone silent.
-        if let Some((node, hop, flow)) = self.stale.get(pair) {
+        if let Some((node, hop, flow)) = self.stale.get(&(pair.clone(), port)) {
             let found = &mut verdict.assessment;
             if found.state == FlowState::Idle {
                 *found = Assessment { stale_node: Some(node.clone()), ..assess([(*hop, flow)]) };
@@ -99,12 +130,13 @@ impl Verdict<'_> {
     /// Assesses the calls again, with the peer's report, the history and the intentions.
     fn add_context(&mut self, reader: &Reader<'_>, leader: &dyn LeaderView) {
         let Self { all, pair, assessment: own, .. } = &*self;
+        let port = self.port.as_deref();
         let (Some(source), Some(destination)) = pair else { return };
         // A TCP proxy does not see every failure at later hops.
         if own.is_http && own.status() == Status::Ok && own.denial.is_none() {
             return;
         }
-        let subject = all.peer_target(destination).map(|target| Subject::between(source, target));
+        let subject = all.peer_target(destination, port).map(|target| self.subject(source, target));
         let facts = subject.as_ref().and_then(|it| cached_peer_facts(reader, leader, it));
         let is_forbidden_here = |(_, flow): (Hop, &Flow)| {
             let denied = flow.key.destination.iter().filter(|_| is_denied(flow));
@@ -112,8 +144,9 @@ impl Verdict<'_> {
             calls.any(|call| is_forbidden(reader, &call.source, &call.destination))
         };
         let mut context = Context::read(leader, source, destination);
-        context.should_succeed |= all.targets.get(destination).is_some_and(|it| it.has_failed_over);
-        let denied = all.of(pair).filter(|(_, flow)| is_denied(flow));
+        context.should_succeed |=
+            port.is_none() && all.targets.get(destination).is_some_and(|it| it.has_failed_over);
+        let denied = all.at_port(pair, port).filter(|(_, flow)| is_denied(flow));
         let denied = denied.filter_map(|(_, flow)| flow.key.destination.as_ref());
         if denied
             .map(|target| Subject::between(source, target))
@@ -122,12 +155,16 @@ impl Verdict<'_> {
         {
             context.denied_by = DeniedBy::NamedRule;
         }
-        context.is_forbidden = all.of(pair).any(is_forbidden_here)
+        context.is_forbidden = all.at_port(pair, port).any(is_forbidden_here)
             || facts.as_ref().is_some_and(Facts::forbids_source);
-        let flows = all.of(pair).chain(facts.iter().flat_map(Facts::flows));
+        let flows = all.at_port(pair, port).chain(facts.iter().flat_map(Facts::flows));
         self.assessment = assess_with(flows, &context);
         self.lacks_peer_reply = subject.is_some() && facts.is_none();
         self.at_peer = subject.zip(facts);
+    }
+
+    fn subject(&self, source: &FlowEnd, target: &FlowEnd) -> Subject {
+        Subject::between(source, target).at_port(self.port.clone())
     }
 
     pub fn status(&self) -> Status {
@@ -154,11 +191,13 @@ impl Verdict<'_> {
         }
         let destinations = self.destinations(reader, leader);
         let mut finding = explain(seen, &destinations, &self.settings(reader));
-        let witness = |pair: Pair, hop| self.all.witnesses.get(&(pair, hop));
+        let witness = |pair: Pair, hop| self.all.witnesses.get(&((pair, self.port.clone()), hop));
         let witness = if seen.is_about_endpoints() {
             witness(self.pair.clone(), Hop::Source)
                 .or_else(|| witness(self.pair.clone(), Hop::Gateway))
-                .or_else(|| witness((None, self.pair.1.clone()), Hop::Gateway))
+                .or_else(|| {
+                    self.all.witnesses.get(&(((None, self.pair.1.clone()), None), Hop::Gateway))
+                })
         } else {
             witness(self.pair.clone(), seen.cause.map_or(Hop::Source, |cause| cause.hop))
         };
@@ -174,12 +213,18 @@ impl Verdict<'_> {
         }
         let links = self.declared_links(reader, source, destination);
         for target in self.targets(source, destination) {
-            let call = Subject::between(source, target);
+            let call = self.subject(source, target);
             let link = links.get(target).filter(|_| !target.peer.is_local());
-            let mut facts = link.map_or_else(
-                || PathFacts { has_instances: true, ..PathFacts::default() },
-                |link| paths.endpoints(reader, leader, link),
-            );
+            let facts = if let Some(link) = link {
+                Some(paths.endpoints(reader, leader, link))
+            } else {
+                let [from, to] = [source, target].map(ServiceRef::of_end);
+                let link =
+                    Link { port: self.port.clone(), ..Link::new(from, to, Origin::Upstream) };
+                paths.port_fault(reader, leader, &link)
+            };
+            let mut facts =
+                facts.unwrap_or_else(|| PathFacts { has_instances: true, ..PathFacts::default() });
             // A faulty sidecar does not explain the failures that a working one reports.
             let faults: Option<Vec<_>> = source_faults(reader, leader, &call).into_iter().collect();
             facts.source = faults.unwrap_or_default();
@@ -212,7 +257,9 @@ impl Verdict<'_> {
         source: &FlowEnd,
         destination: &FlowEnd,
     ) -> BTreeMap<FlowEnd, Link> {
-        if !source.peer.is_local() || self.all.peer_target(destination).is_none() {
+        if !source.peer.is_local()
+            || self.all.peer_target(destination, self.port.as_deref()).is_none()
+        {
             return BTreeMap::new();
         }
         let sidecars = reader.sidecars(&source.partition, &source.service);
@@ -226,13 +273,18 @@ impl Verdict<'_> {
         let mut chains = Chains::new(&self.all.datacenter);
         let links =
             upstreams.flat_map(|it| chains.upstream_links(reader, &source.partition, proxy, it));
+        let links = links.filter(|link| link.port == self.port);
         links.map(|link| (link.destination.flow_end(), link)).collect()
     }
 
     fn targets<'a>(&'a self, source: &FlowEnd, destination: &'a FlowEnd) -> Vec<&'a FlowEnd> {
         let targets = Vec::from_iter(self.all.targets(destination));
         // The facts about a peer's call include the discovery chain.
-        if targets.is_empty() || !source.peer.is_local() { vec![destination] } else { targets }
+        if targets.is_empty() || !source.peer.is_local() || self.port.is_some() {
+            vec![destination]
+        } else {
+            targets
+        }
     }
 
     fn destinations(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Vec<(Subject, Facts)> {
@@ -243,10 +295,11 @@ impl Verdict<'_> {
         let denies =
             leader.denies_calls_by_default() || self.assessment.cause.is_some_and(is_denial);
         for target in targets.into_iter().filter(|it| it.peer.is_local()) {
-            let subject = Subject::between(source, target);
+            let subject = self.subject(source, target);
             let query = DestinationQuery {
                 source: subject.source.clone(),
                 destination: subject.destination.clone(),
+                port: subject.port.clone(),
                 datacenter: self.all.datacenter.clone(),
                 default: DefaultPolicy::Explicit(!denies),
             };
@@ -277,6 +330,7 @@ impl Verdict<'_> {
         } else {
             queries.retain(|it| matches!(&*it.kind, "service-router" | "service-resolver"));
         }
+        queries.retain(|it| self.port.is_none() || !ROUTING_KINDS.contains(&&*it.kind));
         let mut entries: Vec<_> = queries.iter().filter_map(|it| reader.query(it)).collect();
         if proxies.iter().any(|proxy| proxy.kind == ServiceKind::ApiGateway) {
             let query = ConfigEntryList { tenancy: source.tenancy, kind: "http-route".into() };

@@ -17,8 +17,9 @@ use crate::{
     commands::Command,
     destination::{Inquiry, Subject, cached_peer_facts, service_name},
     pairs::Pair,
+    ports,
     report::{Code, Finding as Hop, Group, Status},
-    topology::Link,
+    topology::{Link, Origin, ServiceRef},
     traffic::assess,
 };
 
@@ -54,7 +55,8 @@ pub fn inquiries(overview: &Overview, peering: &Peering) -> Vec<Inquiry> {
     outgoing.take(MAX_INQUIRIES).map(|(_, subject)| Inquiry::about(subject, true)).collect()
 }
 
-/// Returns the pairs with recent calls or with an upstream, those with the worst state first.
+/// Returns the pairs with recent calls or with an upstream, those with the worst state first. A
+/// pair has one entry for each port.
 fn crossings(overview: &Overview, peering: &Peering) -> Vec<(Pair, Subject)> {
     let flows = &overview.flows;
     let Peering { partition, name: peer, .. } = peering;
@@ -64,20 +66,25 @@ fn crossings(overview: &Overview, peering: &Peering) -> Vec<(Pair, Subject)> {
         let destination = FlowEnd { partition: partition.clone(), ..link.destination.flow_end() };
         for name in &link.upstreams {
             let pair = (Some(source.clone()), Some(name.flow_end()));
-            all.insert(pair, Subject::between(&source, &destination));
+            all.insert((pair, link.port.clone()), Subject::between(&source, &destination));
         }
     }
     for pair in overview.pairs(peer) {
         let (Some(source), Some(destination)) = pair else { continue };
-        let target = if source.peer.matches(peer) {
-            Some(destination)
-        } else {
-            flows.peer_target(destination).filter(|it| it.peer.matches(peer))
-        };
-        all.extend(target.map(|it| (pair.clone(), Subject::between(source, it))));
+        for port in flows.ports(pair) {
+            let target = if source.peer.matches(peer) {
+                Some(destination)
+            } else {
+                flows.peer_target(destination, port.as_deref()).filter(|it| it.peer.matches(peer))
+            };
+            all.extend(target.map(|it| ((pair.clone(), port), Subject::between(source, it))));
+        }
     }
-    let mut all = Vec::from_iter(all);
-    all.sort_by_cached_key(|(pair, _)| std::cmp::Reverse(assess(flows.of(pair)).state));
+    let mut all =
+        Vec::from_iter(all.into_iter().map(|((pair, port), it)| (pair, it.at_port(port))));
+    all.sort_by_cached_key(|(pair, subject)| {
+        std::cmp::Reverse(assess(flows.at_port(pair, subject.port.as_deref())).state)
+    });
     all
 }
 
@@ -112,7 +119,8 @@ pub(super) fn add_findings(
         let is_outgoing = !subject.peer.is_local();
         outgoing += usize::from(is_outgoing);
         involved.insert(source.clone());
-        let mut verdict = flows.verdict(reader, input.leader, &pair);
+        let mut verdict = flows.verdict_at(reader, input.leader, &pair, subject.port.clone());
+        let call = (source, destination, subject.port.as_deref());
         let is_readable = input.overview.may_read_call(source, destination);
         let status = verdict.status();
         for dial in verdict.assessment.failed_dials.iter_mut().filter(|_| !is_readable) {
@@ -167,14 +175,18 @@ pub(super) fn add_findings(
                 let is_absent = hop.code == Code::DestinationUnregistered;
                 let status = if is_absent { status.worse(Status::Warning) } else { Status::Broken };
                 let cause = || is_readable.then_some(hop);
-                failures.add((source, destination), reason, (status, basis), cause, found);
+                failures.add(call, reason, (status, basis), cause, found);
             }
             None if status != Status::Ok => {
                 let find = || verdict.finding(reader, input.leader, &mut paths);
-                let cause = || is_readable.then(|| input.overview.causes.get(pair.clone(), find));
+                let cause = || {
+                    is_readable.then(|| {
+                        input.overview.causes.get((pair.clone(), subject.port.clone()), find)
+                    })
+                };
                 let cause = || cause().map(|it| add_changes(input, &pair, it));
                 let severity = (status, Basis::Fault);
-                failures.add((source, destination), seen.summary(), severity, cause, found);
+                failures.add(call, seen.summary(), severity, cause, found);
             }
             None => {}
         }
@@ -218,13 +230,13 @@ fn summarize(active: usize, failing: usize, silent: usize, outgoing: usize) -> S
 pub(super) fn during_outage(input: &DiagnosisInput<'_>) -> Option<Finding> {
     let reader = &Reader::new(input.store);
     let overview = input.overview;
-    crossings(overview, &input.row.peering).into_iter().find_map(|(pair, _)| {
+    crossings(overview, &input.row.peering).into_iter().find_map(|(pair, Subject { port, .. })| {
         let (source, destination) = pair.0.as_ref().zip(pair.1.as_ref())?;
-        let verdict = overview.flows.verdict(reader, input.leader, &pair);
+        let verdict = overview.flows.verdict_at(reader, input.leader, &pair, port.clone());
         if verdict.status() != Status::Broken {
             return None;
         }
-        let cause = overview.causes.get(pair.clone(), || {
+        let cause = overview.causes.get((pair.clone(), port), || {
             let mut paths = StoredPaths::of_peering(reader, input.leader, input.row);
             verdict.finding(reader, input.leader, &mut paths)
         });
@@ -251,11 +263,20 @@ fn predict(
     may_ask: bool,
 ) -> Option<Hop> {
     let reply = may_ask.then(|| cached_peer_facts(reader, leader, subject)).flatten();
+    let end = |peer: &str, service: &model::intention::Service| {
+        ServiceRef::new(peer, &service.tenancy.partition, &service.tenancy.namespace, &service.name)
+    };
+    let link = Link::new(
+        end("", &subject.source.service),
+        end(&subject.peer, &subject.destination),
+        Origin::Upstream,
+    );
+    let at_port = paths.port_fault(reader, leader, &Link { port: subject.port.clone(), ..link });
     let facts = PathFacts {
         source: source_faults(reader, leader, subject).into_iter().flatten().collect(),
         has_instances: true,
         destination: reply.map(|it| it.findings(subject)).unwrap_or_default(),
-        ..PathFacts::default()
+        ..at_port.unwrap_or_default()
     };
     let hops = paths.causes(reader, leader, subject, facts);
     let hop = root_cause(&hops).filter(|it| it.is_broken())?.clone();
@@ -307,7 +328,7 @@ impl Failures {
 
     fn add(
         &mut self,
-        (source, destination): (&FlowEnd, &FlowEnd),
+        (source, destination, port): (&FlowEnd, &FlowEnd, Option<&str>),
         reason: String,
         (status, basis): (Status, Basis),
         cause: impl FnOnce() -> Option<Hop>,
@@ -327,14 +348,20 @@ impl Failures {
         let code = cause.as_ref().map(|it| Str::from(it.code.as_str()));
         let is_broken = basis.alone(status) == Status::Broken;
         let outcome = if is_broken { "fail" } else { "may fail" };
-        let command = Command::trace(source.full_name(), destination.full_name());
+        let command = Command::trace_port(
+            source.full_name(),
+            destination.full_name(),
+            port.unwrap_or_default(),
+        );
         let [source, destination] = [source, destination].map(|it| Str::from(it.to_string()));
         let mut report = Report::new(if self.count == 1 {
             format!("recent calls {outcome}")
         } else {
             String::new()
         })
-        .with_detail(format!("{source} to {destination}: {reason}."));
+        .with_detail(format!("{source} to {}: {reason}.", ports::label(&destination, port)));
+        // The released variant has no field for the port.
+        let reason = port.map(|port| format!("port {port}: {reason}")).unwrap_or(reason);
         if let Some(cause) = cause {
             let mut own = Report::of(&cause);
             if self.causes.insert((cause.code, destination.clone())) {

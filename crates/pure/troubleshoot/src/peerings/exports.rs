@@ -177,7 +177,7 @@ impl Survey {
         let Peering { partition, name: peer, .. } = &input.row.peering;
         let service = service_in(partition, name);
         let mut hops =
-            delivery_findings(&reader, input.leader, peer, service, &input.local_name.into());
+            delivery_findings(&reader, input.leader, peer, service, None, &input.local_name.into());
         hops.retain(|hop| !works || hop.status != Status::Unknown);
         let worst = Status::of(&hops);
         let is_conclusive = worst == Status::Broken || (is_cut_off && worst == Status::Unknown);

@@ -70,17 +70,17 @@ pub(super) fn list(imports: &Imports, peer: &str, domain: &str) -> Vec<ServiceHe
 /// Returns the links to peers on which local proxies depend, because no failover replaces them.
 pub(super) fn upstreams(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> Vec<Link> {
     let tenancy = Tenancy::all_namespaces(partition);
-    let mut links = Links::read(reader, &tenancy, datacenter, None).all;
+    let mut links = Links::read(reader, &tenancy, datacenter, None).into_ports();
     let failovers = links.iter().filter(|it| matches!(it.origin, Origin::Failover(_)));
     let with_failover: BTreeSet<_> = failovers.flat_map(|it| it.upstreams.clone()).collect();
-    links.retain(|Link { destination, origin, upstreams, .. }| {
+    links.retain(|Link { destination, origin, upstreams, port, .. }| {
         // An upstream in another partition cannot use this one's peerings.
         let is_here =
             *origin != Origin::Upstream || destination.partition.eq_ignore_ascii_case(partition);
         !destination.peer.is_local()
             && destination.is_in_catalog()
             && is_here
-            && !upstreams.is_subset(&with_failover)
+            && (port.is_some() || !upstreams.is_subset(&with_failover))
     });
     links
 }

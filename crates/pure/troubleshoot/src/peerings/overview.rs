@@ -22,7 +22,7 @@ use super::{imports, shared_credentials::SharedCas};
 use crate::{
     destination::service_in,
     groups::ExportConsumers,
-    pairs::{Pair, PairFlows, folded},
+    pairs::{Pair, PairFlows, PairPort, folded},
     report::Finding,
     topology::Link,
 };
@@ -65,7 +65,7 @@ pub struct Overview {
     rules: Cache<QualifiedName, Arc<ByPeer<Rule>>>,
     readable_chains: Cache<FlowEnd, bool>,
     /// The root cause of each failing pair. A router can lead one pair to every peer.
-    pub(super) causes: Cache<Pair, Finding>,
+    pub(super) causes: Cache<PairPort, Finding>,
     /// The summary and the cause of the failing calls of unidentified callers, by export.
     pub(super) unidentified: Cache<FlowEnd, Option<(String, Finding)>>,
 }

@@ -14,6 +14,7 @@ use crate::{
     destination::service_in,
     observed::{folded, may_read, may_read_history},
     pairs::PairFlows,
+    ports,
     report::{Code, Group},
     traffic::assess,
 };
@@ -35,7 +36,8 @@ pub(super) struct Comparison {
     pub(super) ended: Vec<EndedCall>,
     pub(super) unknowns: BTreeSet<Unknown>,
     /// The sources, upstreams and targets of the pairs whose calls can succeed before the writes.
-    pub(super) used: BTreeSet<FlowEnd>,
+    /// `true` marks those of a pair that names no port, and so follows a discovery chain.
+    pub(super) used: BTreeSet<(FlowEnd, bool)>,
 }
 
 impl Pairs {
@@ -49,16 +51,17 @@ impl Pairs {
         // The history lags behind the reports by up to one sample.
         for partition in &before.partitions {
             let flows = PairFlows::read(&before.reader, leader, partition, before.datacenter);
-            for pair in flows.pairs() {
+            let ports = |pair| flows.ports(pair).into_iter().map(move |port| (pair, port));
+            for (pair, port) in flows.pairs().flat_map(ports) {
                 let (Some(source), Some(destination)) = pair.clone() else { continue };
-                let seen = assess(flows.of(pair));
+                let seen = assess(flows.at_port(pair, port.as_deref()));
                 let Some(age) = seen.last_call_age else { continue };
                 if seen.recent.failed() < seen.recent.calls
                     || seen.latest.failed() < seen.latest.calls
                 {
                     let current =
                         PairUse { calls_per_second: seen.rate, is_http: seen.is_http, age };
-                    observed.insert((source, destination), current);
+                    observed.insert((source, destination, port), current);
                 }
             }
             unreported.extend(flows.unreported.iter().map(folded));
@@ -66,9 +69,10 @@ impl Pairs {
         let mut all: BTreeMap<_, _> = before.declared.keys().map(|it| (it.clone(), None)).collect();
         let mut exports = BTreeMap::new();
         let mut second_legs = Vec::new();
-        for ((source, destination), usage) in observed {
-            if source.peer.is_local() || before.is_exported(&source, &destination) {
-                all.insert((source, destination), Some(usage));
+        for ((source, destination, port), usage) in observed {
+            if source.peer.is_local() || port.is_some() || before.is_exported(&source, &destination)
+            {
+                all.insert((source, destination, port), Some(usage));
                 continue;
             }
             // A sidecar reports a peer's calls under its own service, also if a mesh gateway has
@@ -80,7 +84,7 @@ impl Pairs {
             });
             for export in reaching.iter().filter(|it| it.peers.contains(&source.peer)) {
                 let name = FlowEnd { service: export.service.clone(), ..destination.clone() };
-                second_legs.push(((source.clone(), name), usage));
+                second_legs.push(((source.clone(), name, None), usage));
             }
         }
         for (pair, usage) in second_legs {
@@ -98,12 +102,12 @@ impl Pairs {
     ) -> Comparison {
         let mut found = Comparison::default();
         for (pair, usage) in &self.all {
-            let (source, destination) = pair;
+            let (source, destination, port) = pair;
             let Some((health, old)) = working_routes(before, pair, usage.is_some()) else {
                 continue;
             };
-            found.used.extend([source, destination].map(FlowEnd::clone));
-            found.used.extend(old.iter().map(|route| route.target.clone()));
+            let ends = [source, destination].into_iter().chain(old.iter().map(|it| &it.target));
+            found.used.extend(ends.map(|end| (end.clone(), port.is_none())));
             // The entries of a gateway declare its upstreams.
             let new = if before.declared.contains_key(pair) && !after.declared.contains_key(pair) {
                 vec![Route::failing(destination, Code::UpstreamMissing)]
@@ -123,6 +127,7 @@ impl Pairs {
                 Change::Ends(code, reason) => found.ended.push(EndedCall {
                     source: source.to_string(),
                     destination: destination.to_string(),
+                    port: port.clone(),
                     calls_per_second: usage.map(|it| it.calls_per_second),
                     is_http: usage.is_some_and(|it| it.is_http),
                     last_call_seconds: usage.map(|it| it.age.as_secs()),
@@ -130,7 +135,10 @@ impl Pairs {
                     reason,
                 }),
                 Change::DependsOnRequest(cause) => {
-                    let summary = format!("some requests to {destination} may fail: {cause}");
+                    let summary = format!(
+                        "some requests to {} may fail: {cause}",
+                        ports::label(destination, port.as_deref())
+                    );
                     found.unknowns.insert(Unknown::about(
                         UnknownKind::Requests,
                         destination,
@@ -233,6 +241,7 @@ fn reason(code: &Code) -> String {
         Code::RouteOtherDatacenter => "routed to another datacenter",
         Code::LocalGatewayUnhealthy => "no healthy mesh gateway",
         Code::EndpointsMissing | Code::EndpointsUnhealthy => "the target has no healthy instance",
+        Code::EndpointsUnknownPort => "the port is no longer offered",
         Code::ListenerClosed => "the destination's listener closes",
         _ if code.group() == Group::Intention => "an intention denies it",
         _ => code.as_str(),

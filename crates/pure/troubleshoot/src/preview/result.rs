@@ -81,6 +81,9 @@ pub struct EndedCall {
     /// The ends, in the form that `consul troubleshoot call` accepts.
     pub source: String,
     pub destination: String,
+    /// The port that the calls name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     /// The latest rate that is not zero. `None` for a declared upstream without a reported call in
     /// the last hour.
     pub calls_per_second: Option<f64>,

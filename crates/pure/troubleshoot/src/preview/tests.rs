@@ -11,7 +11,14 @@ use super::*;
 fn outline(cluster: &Cluster, write: Value) -> (u8, Vec<String>) {
     let preview = cluster.preview(&[write]);
     let ended = preview.ended_calls.iter();
-    let ended = ended.map(|it| format!("ends {} -> {}: {}", it.source, it.destination, it.reason));
+    let ended = ended.map(|it| {
+        format!(
+            "ends {} -> {}: {}",
+            it.source,
+            crate::ports::label(&it.destination, it.port.as_deref()),
+            it.reason
+        )
+    });
     let added = preview.new_access.iter().map(|it| format!("+ {it}"));
     let removed = preview.removed_access.iter().map(|it| format!("- {it}"));
     let unknowns = preview.unknowns.iter().map(|it| format!("? {:?}", it.kind));
@@ -352,4 +359,30 @@ fn long_lists_are_cut_and_counted() {
     }
     let preview = cluster.preview(&[delete("exported-services", "default")]);
     assert_eq!((preview.ended_calls.len(), preview.omitted), (MAX_ROWS, 5));
+}
+
+#[test]
+fn routing_does_not_affect_a_named_port_but_intentions_do() {
+    let mut cluster = with_shop();
+    cluster.list_ports("db");
+    cluster.run("shop", &["db port grpc"]);
+    let redirect = resolver("db", json!({"Redirect": {"Service": "gone"}}));
+    expect(&cluster, redirect.clone(), 0, &[]);
+    expect(&cluster, resolver("db", json!({"ConnectTimeout": "1ms"})), 0, &[]);
+    let lines = ["ends shop -> db port grpc: no intention allows it", "- shop may call db"];
+    expect(&cluster, delete("service-intentions", "db"), 2, &lines);
+    cluster.run("shop", &["db port grpc", "db"]);
+    expect(&cluster, redirect, 2, &["ends shop -> db: the target has no healthy instance"]);
+}
+
+#[test]
+fn resolver_of_a_tcp_export_ends_the_calls_to_its_named_ports() {
+    let mut cluster = Cluster::new();
+    cluster.list_ports("updates");
+    cluster.observe("peer:acme/web", "updates port grpc");
+    let gateway = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
+    cluster.register(&gateway, "passing");
+    let write = resolver("updates", json!({"DefaultSubset": "all", "Subsets": {"all": {}}}));
+    let lines = ["ends peer:acme/web -> updates port grpc: the port is no longer offered"];
+    expect(&cluster, write, 2, &lines);
 }

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     destination::service_in,
     health::mesh_endpoints_query,
-    links::WILDCARD,
+    links::{ROUTING_KINDS, WILDCARD},
     observed::{folded, may_read},
 };
 
@@ -94,8 +94,9 @@ pub(super) struct Unseen<'v, 'a> {
     /// A reader with the caller's permissions.
     viewer: Reader<'a>,
     pairs: &'v Pairs,
-    /// The ends and targets of the pairs whose calls can succeed.
-    used: BTreeSet<FlowEnd>,
+    /// The ends and targets of the pairs whose calls can succeed, each with `true` if the pair
+    /// follows a discovery chain.
+    used: BTreeSet<(FlowEnd, bool)>,
     /// `true` for each partition with a transparent proxy or a Connect-native service.
     has_undeclared_calls: BTreeMap<Str, bool>,
     /// The peers that can reach each service through the mesh.
@@ -109,7 +110,7 @@ impl<'v, 'a> Unseen<'v, 'a> {
         before: &'v Version<'a>,
         viewer: Reader<'a>,
         pairs: &'v Pairs,
-        used: BTreeSet<FlowEnd>,
+        used: BTreeSet<(FlowEnd, bool)>,
     ) -> Self {
         Self {
             before,
@@ -193,8 +194,10 @@ impl<'v, 'a> Unseen<'v, 'a> {
         if known.iter().any(moves_calls) {
             found = self.gaps_of_any_caller(&subject);
         }
-        let covers = |end: &FlowEnd| {
-            if is_named { *end == subject } else { end.partition == subject.partition }
+        let is_routing = ROUTING_KINDS.contains(&&**kind);
+        let covers = |(end, is_routed): &(FlowEnd, bool)| {
+            (*is_routed || !is_routing)
+                && if is_named { *end == subject } else { end.partition == subject.partition }
         };
         let affects_plaintext =
             unknown.iter().any(|it| PLAINTEXT_FIELDS.contains(it) && old.contains_key(*it));

@@ -33,11 +33,12 @@ use crate::{
     groups,
     links::{Link, Links, Origin, ServiceRef, compile},
     observed::folded,
+    ports::Offered,
     report::{Code, Finding, Group, Status},
 };
 
-/// A source, and the service that it names in its calls. Both are case-folded.
-pub(super) type Pair = (FlowEnd, FlowEnd);
+/// A source, and the service and the port that it names in its calls. All are case-folded.
+pub(super) type Pair = (FlowEnd, FlowEnd, Option<Str>);
 
 /// The leader's memory, with the terms of the version instead of those in effect.
 struct View<'a> {
@@ -145,8 +146,8 @@ pub(super) struct Version<'a> {
     /// One for each [`Health`].
     paths: [StoredPaths; 2],
     targets: BTreeMap<FlowEnd, Rc<Targets>>,
-    /// The faults of each destination, for local sources (`true`) and for peers.
-    deliveries: BTreeMap<(FlowEnd, bool), Vec<Finding>>,
+    /// The faults of each destination and port, for local sources (`true`) and for peers.
+    deliveries: BTreeMap<(FlowEnd, Option<Str>, bool), Vec<Finding>>,
     /// The rules of each destination by their source's peer, because a group has one per member.
     rules: BTreeMap<Service, BTreeMap<PeerName, Vec<Rule>>>,
 }
@@ -183,7 +184,7 @@ impl<'a> Version<'a> {
 
     fn read_upstreams(&mut self, partition: &Str) {
         let tenancy = Tenancy::of_partition(partition);
-        for link in Links::read(&self.reader, &tenancy, self.datacenter, None).all {
+        for link in Links::read(&self.reader, &tenancy, self.datacenter, None).into_ports() {
             if matches!(link.origin, Origin::Intention | Origin::Export | Origin::Linked) {
                 continue;
             }
@@ -193,9 +194,10 @@ impl<'a> Version<'a> {
                     Origin::BrokenChain(reason) => Some(reason.clone()),
                     _ => None,
                 };
-                self.declared.insert((source.clone(), upstream.flow_end()), problem);
+                self.declared
+                    .insert((source.clone(), upstream.flow_end(), link.port.clone()), problem);
             }
-            self.modes.insert((source, link.destination.flow_end()), link.mode);
+            self.modes.insert((source, link.destination.flow_end(), link.port), link.mode);
         }
     }
 
@@ -261,13 +263,18 @@ impl<'a> Version<'a> {
     }
 
     pub(super) fn routes(&mut self, pair: &Pair, health: Health) -> Vec<Route> {
-        let (source, upstream) = pair;
+        let (source, upstream, port) = pair;
         if let Some(Some(_)) = self.declared.get(pair) {
             return vec![Route::failing(upstream, Code::RouteInvalid)];
         }
         let is_inbound = !source.peer.is_local();
         if is_inbound && self.live_peering(&source.partition, &source.peer).is_none() {
             return vec![Route::failing(upstream, Code::PeeringEnded)];
+        }
+        if let Some(port) = port.as_deref().filter(|_| is_inbound)
+            && self.withholds(upstream, port, health)
+        {
+            return vec![Route::failing(upstream, Code::EndpointsUnknownPort)];
         }
         let targets = self.targets(pair);
         let route = |candidates: &Vec<Link>| {
@@ -292,10 +299,22 @@ impl<'a> Version<'a> {
         targets.resolvers.iter().map(route).collect()
     }
 
+    /// Returns `true` if peers cannot call `port`. A service without sidecars is an outage.
+    fn withholds(
+        &self,
+        FlowEnd { partition, service, .. }: &FlowEnd,
+        port: &str,
+        health: Health,
+    ) -> bool {
+        (health == Health::Current || self.reader.has_proxy(partition, service))
+            && !Offered::to_peers(&self.reader, partition, service, port).contains(port)
+    }
+
     fn link_from(&self, source: &FlowEnd, target: &Link) -> Link {
-        let mode = self.modes.get(&(source.clone(), target.destination.flow_end()));
+        let mode =
+            self.modes.get(&(source.clone(), target.destination.flow_end(), target.port.clone()));
         Link {
-            source: reference(source),
+            source: ServiceRef::of_end(source),
             mode: mode.unwrap_or(&target.mode).clone(),
             ..target.clone()
         }
@@ -308,7 +327,11 @@ impl<'a> Version<'a> {
         if target.peer.is_local() {
             if health == Health::Current {
                 let source = &link.source.peer;
-                facts.destination.extend(self.delivery(source, exported(upstream, link)));
+                facts.destination.extend(self.delivery(
+                    source,
+                    exported(upstream, link),
+                    link.port.clone(),
+                ));
             }
             let call = link.subject();
             let decision = self.decide(&caller_of(&link.source.flow_end()), &call.destination);
@@ -355,27 +378,38 @@ impl<'a> Version<'a> {
         root_cause(&hops).filter(|it| it.is_broken()).map(|it| it.code.clone())
     }
 
-    fn delivery(&mut self, peer: &PeerName, destination: FlowEnd) -> Vec<Finding> {
+    fn delivery(
+        &mut self,
+        peer: &PeerName,
+        destination: FlowEnd,
+        port: Option<Str>,
+    ) -> Vec<Finding> {
+        let key = (destination.clone(), port.clone(), peer.is_local());
         let service = service_in(&destination.partition, &destination.service);
         let view = self.view(Health::Current);
         let find = || {
-            let mut hops = delivery_findings(&self.reader, &view, peer, service, self.datacenter);
+            let mut hops =
+                delivery_findings(&self.reader, &view, peer, service, port, self.datacenter);
             hops.retain(Finding::is_broken);
             // Each route has its own endpoints, whereas these hops cover the whole chain.
             hops.retain(|hop| hop.code.group() != Group::Destination);
             hops
         };
-        self.deliveries.entry((destination, peer.is_local())).or_insert_with(find).clone()
+        self.deliveries.entry(key).or_insert_with(find).clone()
     }
 
-    fn targets(&mut self, (source, upstream): &Pair) -> Rc<Targets> {
-        let service = reference(upstream);
+    fn targets(&mut self, (source, upstream, port): &Pair) -> Rc<Targets> {
+        let service = ServiceRef::of_end(upstream);
         let direct = |origin: Origin| Targets {
-            resolvers: vec![vec![Link::new(service.clone(), service.clone(), origin)]],
+            resolvers: vec![vec![Link {
+                port: port.clone(),
+                ..Link::new(service.clone(), service.clone(), origin)
+            }]],
             has_router: false,
         };
         // Only a mesh gateway applies the discovery chain to a peer's calls.
-        if !upstream.peer.is_local()
+        if port.is_some()
+            || !upstream.peer.is_local()
             || (!source.peer.is_local() && !has_mesh_gateway(&self.reader, &upstream.partition))
         {
             return Rc::new(direct(Origin::Upstream));
@@ -423,8 +457,4 @@ impl Route {
 /// local proxy resolves the discovery chain itself.
 fn exported(upstream: &FlowEnd, link: &Link) -> FlowEnd {
     if link.source.peer.is_local() { link.destination.flow_end() } else { upstream.clone() }
-}
-
-fn reference(end: &FlowEnd) -> ServiceRef {
-    ServiceRef::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
 }

@@ -71,6 +71,9 @@ pub struct Call {
     /// has only the faults above.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Finding>,
+    /// The ports that the calls name, where `None` is the default. Empty if they name none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<Option<Str>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,8 +141,8 @@ pub struct Calls<'l> {
     datacenter: Str,
     directory: Directory<'l>,
     flows: FlowIndex<'l>,
-    /// Delivery faults, by destination and by whether the source is local.
-    faults: BTreeMap<(ServiceRef, bool), Vec<Finding>>,
+    /// Delivery faults, by destination, port and whether the source is local.
+    faults: BTreeMap<(ServiceRef, Option<Str>, bool), Vec<Finding>>,
     paths: StoredPaths,
     /// The status of each peering's stream, by partition and peer.
     streams: BTreeMap<(Str, PeerName), Option<LiveStatus>>,
@@ -208,21 +211,21 @@ impl<'l> Calls<'l> {
         services: &BTreeSet<ServiceRef>,
     ) -> Vec<Link> {
         let mut known = BTreeSet::new();
-        for link in &links {
+        for link in links.iter().flat_map(|it| it.other_ports.iter().chain([it])) {
             let names = link.upstreams.iter().chain([&link.destination]);
-            known.extend(names.map(|to| (link.source.key(), to.key())));
+            known.extend(names.map(|to| (link.source.key(), to.key(), link.port.clone())));
         }
         let mut chains = Chains::new(&self.datacenter);
         for service in services {
-            for (from, to) in self.flows.pairs(service) {
+            for link in self.flows.links(service) {
+                let Link { source: from, destination: to, port, .. } = &link;
                 // Skip a peer's calls to a service that is not exported. They are the second leg of
                 // a call, which a mesh gateway routes from an export to a target of its chain.
-                let is_second_leg = !from.peer.is_local() && !self.is_exported(reader, &from, &to);
-                if is_second_leg || !known.insert((from.key(), to.key())) {
+                let is_second_leg = !from.peer.is_local() && !self.is_exported(reader, from, to);
+                if is_second_leg || !known.insert((from.key(), to.key(), port.clone())) {
                     continue;
                 }
                 let is_outbound = services.contains(&from.key());
-                let link = Link::new(from, to, Origin::Upstream);
                 for mut link in if is_outbound { chains.expand(reader, link) } else { vec![link] } {
                     hide_unreadable(reader, tenancy, &mut link);
                     links.push(link);
@@ -232,7 +235,32 @@ impl<'l> Calls<'l> {
         merge_duplicates(links)
     }
 
-    pub fn resolve(&mut self, reader: &Reader<'_>, link: Link) -> Call {
+    /// Evaluates each port of the link by itself, so that the call has the faults of all.
+    pub fn resolve(&mut self, reader: &Reader<'_>, mut link: Link) -> Call {
+        let others = std::mem::take(&mut link.other_ports);
+        let mut ports = vec![link.port.clone()];
+        let mut call = self.resolve_port(reader, link);
+        for other in others {
+            // An intention or a failover only makes calls possible.
+            let is_declared = other.origin == Origin::Upstream;
+            let port = other.port.clone();
+            let Call { recent, causes, .. } = self.resolve_port(reader, other);
+            if is_declared || recent.as_ref().is_some_and(|it| it.calls > 0) {
+                ports.push(port);
+                call.recent = RecentCalls::combine(call.recent, recent);
+                let new: Vec<_> =
+                    causes.into_iter().filter(|it| !call.causes.contains(it)).collect();
+                call.causes.extend(new);
+            }
+        }
+        if ports != [None] {
+            ports.sort();
+            call.ports = ports;
+        }
+        call
+    }
+
+    fn resolve_port(&mut self, reader: &Reader<'_>, link: Link) -> Call {
         let destination = self.directory.get(reader, &link.destination);
         let mut source = self.party(reader, &link.source);
         if !link.source.peer.is_local() && !matches!(source.presence, Presence::Known { .. }) {
@@ -258,7 +286,7 @@ impl<'l> Calls<'l> {
         } else {
             Verdict::Hidden
         };
-        let reply = peer_facts(reader, self.leader, &link.source, to);
+        let reply = peer_facts(reader, self.leader, &link.source, to, link.port.clone());
         let peer_decision =
             reply.map(|(facts, subject)| PeerDecision::of(facts.findings(&subject)));
         let mut hops = self.delivery_faults(reader, &link, verdict);
@@ -318,6 +346,7 @@ impl<'l> Calls<'l> {
             has_only_quota_trouble,
             peering_trouble,
             needs_jwt,
+            ports: Vec::new(),
         }
     }
 
@@ -331,6 +360,8 @@ impl<'l> Calls<'l> {
         let is_import = !to.peer.is_local() && to.is_in_catalog();
         let mut facts = if is_import && to.absence(reader) == Presence::Absent {
             self.paths.endpoints(reader, self.leader, link)
+        } else if let Some(facts) = self.paths.port_fault(reader, self.leader, link) {
+            facts
         } else {
             PathFacts { has_instances: is_import, ..PathFacts::default() }
         };
@@ -404,9 +435,19 @@ impl<'l> Calls<'l> {
         };
         let find = || {
             let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
-            delivery_findings(reader, self.leader, &peer, service, &self.datacenter)
+            delivery_findings(
+                reader,
+                self.leader,
+                &peer,
+                service,
+                link.port.clone(),
+                &self.datacenter,
+            )
         };
-        self.faults.entry((to.key(), peer.is_local())).or_insert_with(find).clone()
+        self.faults
+            .entry((to.key(), link.port.clone(), peer.is_local()))
+            .or_insert_with(find)
+            .clone()
     }
 
     /// Returns the verdict of the destination's proxies on the link, and `true` if the deciding

@@ -26,13 +26,14 @@ pub(super) fn peer_facts(
     leader: &dyn LeaderView,
     from: &ServiceRef,
     to: &ServiceRef,
+    port: Option<model::Str>,
 ) -> Option<(Facts, Subject)> {
     if to.peer.is_local() || !from.is_in_catalog() || !to.is_in_catalog() {
         return None;
     }
     let service = |end: &ServiceRef| Service { name: end.name.clone(), tenancy: end.tenancy() };
     let source = Caller { peer: from.peer.clone(), service: service(from) };
-    let subject = Subject { source, destination: service(to), peer: to.peer.clone() };
+    let subject = Subject { source, destination: service(to), peer: to.peer.clone(), port };
     Some((cached_peer_facts(reader, leader, &subject)?, subject))
 }
 

@@ -18,7 +18,8 @@ use crate::{
     call::StoredPaths,
     changes::with_changes,
     links::{Link, Origin, ServiceRef},
-    pairs::{Pair, PairFlows, folded},
+    pairs::{Pair, PairFlows, folded, worst_of},
+    ports::may_include,
     report::{Code, Finding, Status},
     traffic::{Assessment, Cause, Hop, assess},
 };
@@ -75,6 +76,33 @@ impl RecentCalls {
             cause: None,
         }
     }
+
+    fn at_port(mut self, port: Option<&str>) -> Self {
+        let Some(port) = port else { return self };
+        self.summary = format!("port {port}: {}", self.summary);
+        self.cause = self.cause.map(|it| it.evidence(format!("The calls name port {port}.")));
+        self
+    }
+
+    /// Combines the calls to two ports of a pair: the worse verdict, with the figures of both.
+    pub(super) fn combine(first: Option<Self>, second: Option<Self>) -> Option<Self> {
+        let mut both = Vec::from_iter(first.into_iter().chain(second));
+        both.sort_by_key(|it| (it.status.severity(), it.state));
+        let mut worse = both.pop()?;
+        // The calls to one port must not overrule a predicted fault of another.
+        worse.is_succeeding &= both.first().is_some_and(|it| it.is_succeeding);
+        if let Some(other) = both.pop() {
+            worse.overrules_predictions &= other.overrules_predictions;
+            worse.calls = worse.calls.saturating_add(other.calls);
+            worse.failed = worse.failed.saturating_add(other.failed);
+            worse.calls_per_hour = worse.calls_per_hour.saturating_add(other.calls_per_hour);
+            worse.latency =
+                [worse.latency, other.latency].into_iter().flatten().max_by_key(|it| it.p95);
+        } else {
+            worse.overrules_predictions = false;
+        }
+        Some(worse)
+    }
 }
 
 /// The recent calls of a partition, read once per page.
@@ -107,22 +135,25 @@ impl<'l> FlowIndex<'l> {
         Self { leader, partition: partition.into(), all, pairs, unreported, causes: 0 }
     }
 
-    /// Returns the source and destination of the recent calls that `service` made or received.
-    pub(super) fn pairs(&self, service: &ServiceRef) -> Vec<(ServiceRef, ServiceRef)> {
+    /// Returns a link for each flow of the recent calls that `service` made or received.
+    pub(super) fn links(&self, service: &ServiceRef) -> Vec<Link> {
         let own = service.flow_end();
-        let name = |end: &FlowEnd| {
-            ServiceRef::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
-        };
         let flows = self.pairs.get(&own).into_iter().flatten().flat_map(|pair| self.all.of(pair));
-        let ends =
-            flows.filter_map(|(_, it)| it.key.source.as_ref().zip(it.key.destination.as_ref()));
-        let ends = ends.filter(|(from, to)| from.matches(&own) || to.matches(&own));
-        ends.map(|(from, to)| (name(from), name(to))).collect()
+        let links = flows.filter_map(|(_, flow)| {
+            let (from, to) = flow.key.source.as_ref().zip(flow.key.destination.as_ref())?;
+            (from.matches(&own) || to.matches(&own)).then(|| Link {
+                port: flow.key.port.clone(),
+                ..Link::new(ServiceRef::of_end(from), ServiceRef::of_end(to), Origin::Upstream)
+            })
+        });
+        links.collect()
     }
 
     /// Assesses the link's calls that arrived at `to`. Also returns `true` if all would be seen.
     fn arrivals(&self, reader: &Reader<'_>, link: &Link, to: &ServiceRef) -> (Assessment, bool) {
-        if let Some((facts, _)) = peer_facts(reader, self.leader, &link.source, to) {
+        if let Some((facts, _)) =
+            peer_facts(reader, self.leader, &link.source, to, link.port.clone())
+        {
             return (assess(facts.flows()), facts.is_reporting());
         }
         let from = link.source.flow_end();
@@ -144,7 +175,14 @@ impl<'l> FlowIndex<'l> {
                 && !(is_summary && flow.latest.main_reason() == Some(Reason::Denied))
         });
         let observer = if is_linked { &from } else { &end };
-        (assess(flows), self.is_reporting(observer))
+        let flows: Vec<_> = flows.collect();
+        let mut ports = BTreeSet::from([link.port.as_deref()]);
+        ports.extend(flows.iter().filter(|_| is_summary).map(|(_, it)| it.key.port.as_deref()));
+        let seen = ports.into_iter().map(|port| {
+            let flows = flows.iter().copied();
+            assess(flows.filter(|(hop, it)| may_include(&it.key, *hop == Hop::Gateway, port)))
+        });
+        (worst_of(seen), self.is_reporting(observer))
     }
 
     fn is_reporting(&self, service: &FlowEnd) -> bool {
@@ -161,6 +199,15 @@ impl<'l> FlowIndex<'l> {
         link: &Link,
         paths: &mut StoredPaths,
     ) -> Option<RecentCalls> {
+        Some(self.assess_link(reader, link, paths)?.at_port(link.port.as_deref()))
+    }
+
+    fn assess_link(
+        &mut self,
+        reader: &Reader<'_>,
+        link: &Link,
+        paths: &mut StoredPaths,
+    ) -> Option<RecentCalls> {
         let from = &link.source;
         if !link.destination.is_in_catalog() || !from.is_readable(reader) || from.is_hidden() {
             return None;
@@ -169,7 +216,9 @@ impl<'l> FlowIndex<'l> {
         let has_arrived = arrived.state != FlowState::Idle;
         let pairs: Vec<Pair> =
             link.upstreams.iter().map(|it| (Some(from.flow_end()), Some(it.flow_end()))).collect();
-        let verdicts = pairs.iter().map(|pair| self.all.verdict(reader, self.leader, pair));
+        let verdicts = pairs
+            .iter()
+            .map(|pair| self.all.verdict_at(reader, self.leader, pair, link.port.clone()));
         let verdict =
             verdicts.max_by_key(|it| (it.assessment.status().severity(), it.assessment.state))?;
         let sent = &verdict.assessment;

@@ -44,7 +44,7 @@ impl fmt::Display for Failures {
         let kind = if self.is_intermittent { "intermittent failures" } else { "failures" };
         let seconds = self.start_age.as_secs();
         let (age, unit) = if seconds < 120 { (seconds, 's') } else { (seconds / 60, 'm') };
-        write!(f, "{} {kind}, the first {age}{unit} ago", self.count)
+        write!(f, "the {kind} began {age}{unit} ago")
     }
 }
 
@@ -267,7 +267,8 @@ mod tests {
         let all = replay(130, Hop::Source, Reason::Application, calls);
         assert_eq!(statuses(&all[11..20]), [Status::Ok]);
         assert!(!statuses(&all[40..110]).contains(&Status::Ok));
-        assert!(all[55].summary().ends_with("120 intermittent failures, the first 55s ago"));
+        assert!(all[55].summary().ends_with("; the intermittent failures began 55s ago"));
+        assert_eq!(all[55].failures.unwrap().count, 120);
         assert_eq!(statuses(&all[115..]), [Status::Ok]);
     }
 
@@ -335,7 +336,8 @@ mod tests {
         let job = |at| [0, u64::from([0, 120, 240].contains(&at))];
         let all = replay(1_200, Hop::Source, Reason::ConnectFailed, job);
         assert_eq!(statuses(&all[120..480]), [Broken]);
-        assert!(all[350].summary().ends_with("3 failures, the first 5m ago"));
+        assert!(all[350].summary().ends_with("; the failures began 5m ago"));
+        assert_eq!(all[350].failures.unwrap().count, 3);
         assert_eq!(statuses(&all[481..]), [Warning, Status::Ok]);
 
         let repaired = |at| if at == 360 { [1, 0] } else { job(at) };

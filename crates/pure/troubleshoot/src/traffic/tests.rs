@@ -14,8 +14,12 @@ pub(crate) fn flow(failed: u64, reason: Reason, status: u16) -> Flow {
     let end = |name| Some(FlowEnd::new(&PeerName::local(), "default", "default", name));
     let mut counts = Counts { calls: 100, ..Counts::default() };
     counts.failures.extend((failed > 0).then_some((reason, failed)));
-    let key =
-        FlowKey { direction: Direction::Outbound, source: end("web"), destination: end("api") };
+    let key = FlowKey {
+        direction: Direction::Outbound,
+        source: end("web"),
+        destination: end("api"),
+        port: None,
+    };
     Flow {
         recent: counts.clone(),
         period: Duration::from_secs(10),
@@ -261,10 +265,10 @@ fn summary_names_the_status_of_the_applications_client_errors() {
 fn failures_of_a_paused_caller_are_dated() {
     let failed = |age| aged(flow(100, Reason::NoHealthyEndpoint, 503), age);
     for (flows, status, expected) in [
-        (vec![failed(0)], Status::Broken, "100 of the latest 100 calls failed."),
-        (vec![failed(12)], Status::Broken, "100 of the latest 100 calls failed 12s ago."),
-        (vec![failed(21)], Status::Warning, "100 of the latest 100 calls failed 21s ago."),
-        (vec![failed(9), healthy()], Status::Broken, "100 of the latest 200 calls failed 9s ago."),
+        (vec![failed(0)], Status::Broken, "All of the latest calls failed."),
+        (vec![failed(12)], Status::Broken, "All of the latest calls failed 12s ago."),
+        (vec![failed(21)], Status::Warning, "All of the latest calls failed 21s ago."),
+        (vec![failed(9), healthy()], Status::Broken, "50% of the latest calls failed 9s ago."),
     ] {
         let seen = assess(flows.iter().map(|it| (Hop::Source, it)));
         assert_eq!((seen.status(), seen.count_failures().as_deref()), (status, Some(expected)));
@@ -278,6 +282,7 @@ fn effect_has_the_count_and_the_start_of_the_failures() {
     let latest = Counts { calls: 4, failures: [(Reason::Reset, 4)].into(), ..Counts::default() };
     let seen = Assessment { latest, failures, ..Assessment::default() };
     let finding = seen.with_effect(Code::TrafficFailing.into(), Timestamp::from_millis(60_000));
-    let expected = "4 of the latest 4 calls failed, 84 in total since 1970-01-01T00:00:10Z.";
+    let expected =
+        "All of the latest calls failed. This has affected 84 calls since 1970-01-01T00:00:10Z.";
     assert_eq!(finding.details()[0], expected);
 }

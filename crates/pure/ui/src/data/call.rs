@@ -1,6 +1,6 @@
 //! Data for the "Can A call B?" page.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     PeerName, Scope, Str, Timestamp,
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use state::{Reader, query::LeaderView};
 use troubleshoot::changes::on_path;
 
-use super::{PairRow, PeerRow, intentions::service_names};
+use super::{PairRow, PeerRow, changes::token_names, intentions::service_names};
 use crate::{location::PageLocation, page::CallDraft};
 
 /// Maximum number of names that a field suggests. Other names can still be typed.
@@ -40,6 +40,9 @@ pub struct LastHour {
     pub changes: Vec<(usize, Change)>,
     pub omitted_changes: usize,
     pub is_recording: bool,
+    /// The readable descriptions of the tokens that made `changes`, by accessor ID.
+    #[serde(default)]
+    pub token_names: BTreeMap<Str, String>,
 }
 
 impl CallChoices {
@@ -82,7 +85,8 @@ impl LastHour {
         let source = end(&draft.source_peer, "", &draft.source_namespace, &draft.source);
         let destination = end(&draft.peer, &draft.partition, &draft.namespace, &draft.destination);
         let own = if source.peer.is_local() { &source } else { &destination };
-        let pair = PairRow::read(reader, leader, datacenter, own, [&source, &destination])?;
+        let pair =
+            PairRow::read(reader, leader, datacenter, own, [&source, &destination], &draft.port)?;
         let (now, step) = (leader.now().0, i64::try_from(STEP.as_nanos()).ok()?);
         let start = now.saturating_sub(step * i64::try_from(STEPS).ok()? - 1);
         // The clock that dated a change may be ahead of this server's.
@@ -91,6 +95,7 @@ impl LastHour {
         let age = |it: &Change| usize::try_from(now.saturating_sub(it.time.0) / step).unwrap_or(0);
         Some(Self {
             pair,
+            token_names: token_names(reader, changes.iter().rev().take(MAX_CHANGES)),
             omitted_changes: changes.len().saturating_sub(MAX_CHANGES),
             changes: changes.into_iter().rev().take(MAX_CHANGES).map(|it| (age(&it), it)).collect(),
             is_recording: state::changes::is_recording(reader.store()),

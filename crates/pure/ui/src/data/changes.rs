@@ -1,9 +1,9 @@
 //! The differences and rollbacks that the Changes page offers, from the history of config entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    ConfigEntry,
+    ConfigEntry, Str,
     change::{Change, ObjectKind, RecentChanges},
     config_entry::{
         difference::Difference,
@@ -12,6 +12,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, query::ConfigHistoryGet};
+use troubleshoot::changes::token_name;
 
 use super::config::ConfigDocument;
 use crate::{
@@ -27,6 +28,8 @@ pub struct Revisions {
     pub rows: BTreeMap<String, Revision>,
     /// The rollback that the page's dialog confirms.
     pub rollback: Option<Rollback>,
+    /// The readable descriptions of the tokens in the changes, by accessor ID.
+    pub token_names: BTreeMap<Str, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,15 +65,38 @@ pub(crate) fn change_id(change: &Change) -> String {
     url::element_id("c", &[&change.index.to_string(), &change.object(), change.action.as_str()])
 }
 
-pub(crate) fn matches_search(list: &ListOptions, change: &Change) -> bool {
-    list.text.is_empty() || list.matches_text(&change.to_string())
+pub(crate) fn matches_search(
+    list: &ListOptions,
+    change: &Change,
+    token_names: &BTreeMap<Str, String>,
+) -> bool {
+    list.text.is_empty()
+        || list.matches_text(&change.to_string())
+        || tokens(change).filter_map(|it| token_names.get(it)).any(|name| list.matches_text(name))
+}
+
+/// Returns the accessor IDs of the change's author and, if it is a token, of its object.
+fn tokens(change: &Change) -> impl Iterator<Item = &Str> {
+    let is_token = matches!(change.kind, ObjectKind::AclToken | ObjectKind::LoginToken);
+    is_token.then_some(&change.name).into_iter().chain([&change.accessor])
+}
+
+/// Returns the readable descriptions of the tokens in `changes`, by accessor ID.
+pub(super) fn token_names<'c>(
+    reader: &Reader<'_>,
+    changes: impl IntoIterator<Item = &'c Change>,
+) -> BTreeMap<Str, String> {
+    let accessors: BTreeSet<&Str> = changes.into_iter().flat_map(tokens).collect();
+    accessors.into_iter().filter_map(|it| Some((it.clone(), token_name(reader, it)?))).collect()
 }
 
 impl Revisions {
     pub(super) fn read(reader: &Reader<'_>, page: &Page, record: &RecentChanges) -> Self {
         let list = &page.list;
         let mut found: Vec<&Change> = record.changes.iter().collect();
-        found.retain(|it| matches_search(list, it) && list.matches_status(it.kind.as_str()));
+        let token_names = token_names(reader, &record.changes);
+        found.retain(|it| matches_search(list, it, &token_names));
+        found.retain(|it| list.matches_status(it.kind.as_str()));
         let visible = list.visible_rows(found.len());
         // Comparing versions is costly, so only the visible rows get it, and each entry only once.
         let mut histories = BTreeMap::new();
@@ -86,7 +112,8 @@ impl Revisions {
             Some(Dialog::Rollback(id)) => record.changes.iter().find(|it| change_id(it) == **id),
             _ => None,
         };
-        Self { rows, rollback: selected.and_then(|change| Rollback::read(reader, change)) }
+        let rollback = selected.and_then(|change| Rollback::read(reader, change));
+        Self { rows, rollback, token_names }
     }
 }
 

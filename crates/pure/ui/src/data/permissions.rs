@@ -170,7 +170,9 @@ impl PageKind {
             Self::Search { .. } => {
                 &[Resource::Service, Resource::Node, Resource::Key, Resource::Peering]
             }
-            Self::Peers | Self::Peer { .. } | Self::Exports { .. } => &[Resource::Peering],
+            Self::Peers | Self::Peer { .. } | Self::Group { .. } | Self::Exports { .. } => {
+                &[Resource::Peering]
+            }
             Self::Services | Self::Service { .. } => &[Resource::Service, Resource::Node],
             Self::Mesh(_) => &[Resource::Service, Resource::Node],
             Self::Nodes | Self::Node { .. } => &[Resource::Node],
@@ -192,7 +194,7 @@ impl PageKind {
             Self::Peers => &[UiAction::ManagePeerings],
             Self::Peer { .. } => &[UiAction::ManagePeerings, UiAction::ExportServices],
             Self::Exports { .. } => &[UiAction::ExportServices],
-            Self::Mesh(_) | Self::Changes => &[],
+            Self::Mesh(_) | Self::Changes | Self::Group { .. } => &[],
             Self::Service { .. } | Self::Intentions(_) => &[UiAction::WriteIntentions],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[UiAction::WriteKeys],
             // Each row has its own permissions.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{CheckServiceNode, NodeName, PeerName, ServiceKind, ServiceName, Str};
+use model::{CheckServiceNode, NodeName, PeerName, ServiceKind, ServiceName, Str, mesh::port};
 use serde::{Deserialize, Serialize};
 use troubleshoot::topology::{Health, Sidecars, is_sidecar};
 
@@ -34,6 +34,9 @@ pub struct ServiceRow {
     pub external_sources: BTreeSet<Str>,
     /// The tags of all instances.
     pub tags: BTreeSet<Str>,
+    /// The named ports that any of the service's sidecars offers, in lowercase.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ports: BTreeSet<Str>,
     /// Check name and node name of the worst failing check, if any check is failing.
     pub trouble: Option<(Str, NodeName)>,
     /// A node whose agent cannot update the checks of an instance.
@@ -73,6 +76,8 @@ impl ServiceRow {
             let key = (row.name.folded(), row.namespace.clone());
             for proxy in by_destination.get(&key).into_iter().flatten() {
                 row.is_in_mesh = true;
+                let listed = port::listed(&proxy.service, !row.peer.is_local());
+                row.ports.extend(listed.filter_map(port::folded));
                 row.add_checks(proxy);
             }
         }
@@ -106,6 +111,7 @@ impl ServiceRow {
             is_behind_gateway: false,
             external_sources: BTreeSet::new(),
             tags: BTreeSet::new(),
+            ports: BTreeSet::new(),
             trouble: None,
             stale_node: None,
             exported_to: BTreeSet::new(),

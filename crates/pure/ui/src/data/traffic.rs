@@ -1,5 +1,8 @@
 //! The recent calls that a page shows, with their last hour.
 
+pub(super) mod limits;
+pub(super) mod peers;
+
 use std::collections::BTreeMap;
 
 use model::{
@@ -66,6 +69,9 @@ pub struct PairRow {
     pub source: Option<FlowEnd>,
     /// `None` for the calls that matched no service.
     pub destination: Option<FlowEnd>,
+    /// The port that the calls name. A pair has one row for each port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     pub is_http: bool,
     /// `None` for a pair that has only earlier calls.
     pub recent: Option<(Status, Sample)>,
@@ -138,56 +144,74 @@ impl PageTraffic {
         for pair in &pairs {
             add(&mut traffic.total, pair);
         }
+        traffic.add_worst(pairs, max_pairs);
+        traffic.add_details(reader, leader, page);
+        Some(traffic)
+    }
+
+    /// Lists the worst of `pairs`, and among equals the busiest.
+    fn add_worst(&mut self, mut pairs: Vec<PairRow>, max_pairs: usize) {
         pairs.sort_by_key(|pair| {
             let rank =
                 |(status, sample): (Status, Sample)| (status.severity(), sample.calls_per_hour);
             std::cmp::Reverse(pair.recent.map(rank))
         });
-        traffic.omitted_pairs += pairs.len().saturating_sub(max_pairs);
+        self.omitted_pairs += pairs.len().saturating_sub(max_pairs);
         pairs.truncate(max_pairs);
         // Rows that are sorted by rate would change places with every update.
         pairs.sort_by_key(|pair| {
             let severity = std::cmp::Reverse(pair.recent.map(|(status, _)| status.severity()));
-            (severity, pair.source.clone(), pair.destination.clone())
+            (severity, pair.source.clone(), pair.destination.clone(), pair.port.clone())
         });
+        self.pairs.extend(pairs);
+    }
+
+    /// Gives each listed pair its history and its edges.
+    fn add_details(&mut self, reader: &Reader<'_>, leader: &dyn LeaderView, page: &Page) {
+        let partition = &page.location.tenancy.partition;
+        let pairs = &mut self.pairs;
         for pair in pairs.iter_mut().filter(|pair| pair.history.is_empty()) {
             let own = pair.ends().find(|end| end.partition == *partition);
             let known = own.map(|end| histories(reader, leader, end)).unwrap_or_default();
             let found = known.into_iter().find(|history| pair.has_history(history));
             pair.history = found.map(|history| history.samples).unwrap_or_default();
         }
-        add_edges(reader, leader, &page.location.tenancy, &page.location.datacenter, &mut pairs);
-        Some(Self { pairs, ..traffic })
+        add_edges(reader, leader, &page.location.tenancy, &page.location.datacenter, pairs);
     }
 }
 
 impl PairRow {
-    /// Reads one pair as `own`, its end in this partition, sees it. Returns `None` if it has no
-    /// history that the caller may read.
+    /// Reads one pair as `own`, its end in this partition, sees it: the calls to `port`, or without
+    /// one those to its worst port. Returns `None` if it has no history that the caller may read.
     pub(super) fn read(
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
         datacenter: &Str,
         own: &FlowEnd,
         [source, destination]: [&FlowEnd; 2],
+        port: &str,
     ) -> Option<Self> {
-        let history = histories(reader, leader, own).into_iter().find(|it| {
-            it.source.matches(source) && it.destination.iter().any(|to| to.matches(destination))
-        })?;
+        let mut known = histories(reader, leader, own);
+        known.retain(|it| {
+            it.source.matches(source)
+                && it.destination.iter().any(|to| to.matches(destination))
+                && (port.is_empty() || it.port.iter().any(|name| name.eq_ignore_ascii_case(port)))
+        });
         let query = TrafficQuery {
             partition: own.partition.clone(),
             datacenter: datacenter.clone(),
-            source: history.source.service.name.clone().into(),
+            source: known.first()?.source.service.name.clone().into(),
             destination: destination.service.name.folded().into(),
             ..TrafficQuery::default()
         };
         let recent = Query::run(&query, reader, leader).pairs.into_iter().map(Self::new);
-        let mut pairs: Vec<Self> = recent.filter(|pair| pair.has_history(&history)).collect();
-        add_earlier(&mut pairs, vec![history]);
+        let mut pairs: Vec<Self> =
+            recent.filter(|pair| known.iter().any(|it| pair.has_history(it))).collect();
+        add_earlier(&mut pairs, known);
         let tenancy =
             Tenancy { partition: own.partition.clone(), namespace: own.service.namespace.clone() };
         add_edges(reader, leader, &tenancy, datacenter, &mut pairs);
-        pairs.pop()
+        pairs.into_iter().min_by_key(|it| std::cmp::Reverse(it.recent.map(|it| it.0.severity())))
     }
 
     fn new(pair: PairTraffic) -> Self {
@@ -197,6 +221,7 @@ impl PairRow {
         Self {
             source: pair.ends.0,
             destination: pair.ends.1,
+            port: pair.port,
             is_http: pair.is_http,
             recent: Some((pair.status, sample)),
             is_harmless: pair.status == Status::Ok && pair.state > FlowState::Succeeding,
@@ -220,7 +245,9 @@ impl PairRow {
     }
 
     fn has_history(&self, history: &PairHistory) -> bool {
-        self.source.as_ref() == Some(&history.source) && self.destination == history.destination
+        self.source.as_ref() == Some(&history.source)
+            && self.destination == history.destination
+            && self.port == history.port
     }
 }
 
@@ -240,12 +267,13 @@ fn add_edges(
         pairs.iter().flat_map(PairRow::ends).any(|end| end.service.name.matches(&it.name))
     });
     let mut calls = topology::Calls::new(reader, leader, &tenancy.partition, datacenter);
-    let mut links = calls.with_observed(reader, tenancy, all, &meshed);
+    let links = calls.with_observed(reader, tenancy, all, &meshed);
+    let mut links: Vec<_> = links.into_iter().flat_map(topology::Link::into_ports).collect();
     links.retain(|link| !matches!(link.origin, Origin::Failover(_)));
     for pair in pairs.iter_mut().filter(|it| it.recent.is_some()) {
         for link in &links {
             let mut names = link.upstreams.iter().chain([&link.destination]);
-            if names.any(|to| pair.is_between(&link.source, to)) {
+            if link.port == pair.port && names.any(|to| pair.is_between(&link.source, to)) {
                 pair.edges.push(calls.resolve(reader, link.clone()));
             }
         }
@@ -273,15 +301,17 @@ fn histories(reader: &Reader<'_>, leader: &dyn LeaderView, service: &FlowEnd) ->
 fn add_earlier(pairs: &mut Vec<PairRow>, histories: Vec<PairHistory>) {
     let mut by_ends: BTreeMap<_, PairHistory> = histories
         .into_iter()
-        .map(|history| ((Some(history.source.clone()), history.destination.clone()), history))
+        .map(|it| ((Some(it.source.clone()), it.destination.clone(), it.port.clone()), it))
         .collect();
     for pair in pairs.iter_mut() {
-        let found = by_ends.remove(&(pair.source.clone(), pair.destination.clone()));
+        let found =
+            by_ends.remove(&(pair.source.clone(), pair.destination.clone(), pair.port.clone()));
         pair.history = found.map(|history| history.samples).unwrap_or_default();
     }
     pairs.extend(by_ends.into_values().map(|history| PairRow {
         source: Some(history.source),
         destination: history.destination,
+        port: history.port,
         is_http: history.is_http,
         recent: None,
         is_harmless: false,

@@ -20,6 +20,9 @@ pub struct CallDraft {
     pub namespace: Str,
     /// The destination's partition; empty for the page's.
     pub partition: Str,
+    /// The destination's port; empty for each one that the source calls.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub port: Str,
 }
 
 impl CallDraft {
@@ -33,6 +36,7 @@ impl CallDraft {
             peer: value("destination-peer"),
             namespace: value("destination-ns"),
             partition: value("destination-partition"),
+            port: value("port"),
         }
     }
 
@@ -51,6 +55,7 @@ impl CallDraft {
             ("destination-peer", &self.peer),
             ("destination-ns", &self.namespace),
             ("destination-partition", &self.partition),
+            ("port", &self.port),
         ];
         let pairs: Vec<String> = fields
             .iter()

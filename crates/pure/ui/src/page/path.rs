@@ -1,6 +1,8 @@
 //! Formats a page as a path relative to the UI's base path.
 
-use super::{IntentionDraft, Page, PageKind};
+use model::peering::group_reference;
+
+use super::{IntentionDraft, MEMBERS_SEGMENT, Page, PageKind};
 use crate::url;
 
 impl Page {
@@ -19,6 +21,10 @@ impl Page {
             PageKind::Peer { name, tab } => format!("{}/{}", with_name("peers", name), tab.path())
                 .trim_end_matches('/')
                 .to_owned(),
+            PageKind::Group { name, lists_members } => {
+                let path = with_name("peers", &group_reference(name));
+                if *lists_members { format!("{path}/{MEMBERS_SEGMENT}") } else { path }
+            }
             PageKind::Exports { peer } => with_name("peers", peer) + "/export",
             PageKind::Services => "services".to_owned(),
             PageKind::Service { name } => with_name("services", name),
@@ -82,6 +88,8 @@ mod tests {
             "_lab/dc1/peers/east",
             "dc1/peers/east/exported-services",
             "dc1/peers/east/export",
+            "dc1/peers/group%3Ashops",
+            "dc1/peers/group%3Ashops/members?status=broken&page=2",
             ":east/dc1/services/a%2Fb",
             "dc1/nodes?sort=name",
             "dc1/intentions?peer=east&source-peer=east&source=web&destination=db",

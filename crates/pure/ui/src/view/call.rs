@@ -1,14 +1,20 @@
-//! The "Can A call B?" page: a form, and the last hour and the hops of the call that it names.
+//! The "Can A call B?" page: a form, and the hops and the last hour of the call that it names.
 
 use askama::Template;
 use model::{PeerName, Str};
 use syntax::shell::quoted;
 
-use super::{ICONS, last_hour::LastHourSection, panel::ReportPanel, service_mesh::pair_state};
+use super::{
+    ICONS,
+    last_hour::LastHourSection,
+    panel::ReportPanel,
+    prose::{Prose, sentence},
+    service_mesh::pair_state,
+};
 use crate::{
     command::Commands,
-    context::{Badge, RenderContext},
-    data::CallChoices,
+    context::{Badge, RenderContext, Tone},
+    data::{CallChoices, PairRow},
     page::CallDraft,
     report::ReportKind,
 };
@@ -24,10 +30,30 @@ pub(super) struct View<'a> {
     destination_peers: Vec<PeerChoice<'a>>,
     has_namespaces: bool,
     has_partitions: bool,
-    mark: Option<Badge>,
+    recent: Option<RecentCalls>,
     last_hour: Option<LastHourSection<'a>>,
     result: Option<ReportPanel>,
     commands: Commands,
+}
+
+/// The state of the pair's calls, which is known before the trace has finished.
+struct RecentCalls {
+    /// Only a fault has a status. Otherwise the trace gives the page's verdict, because it checks
+    /// more than successful calls can show.
+    mark: Option<Badge>,
+    text: Prose,
+}
+
+impl RecentCalls {
+    fn new(context: &RenderContext<'_>, pair: &PairRow) -> Self {
+        let (mark, cause) = pair_state(context, pair);
+        let observed = if pair.recent.is_some() { &*pair.summary } else { "no recent calls" };
+        let parts = Vec::from_iter(cause.into_iter().chain([sentence(observed)]));
+        Self {
+            mark: matches!(mark.tone, Tone::Warn | Tone::Bad).then_some(mark),
+            text: Prose::new(&parts.join(" "), context.now),
+        }
+    }
 }
 
 struct PeerChoice<'a> {
@@ -53,7 +79,7 @@ impl<'a> View<'a> {
                 || !draft.namespace.is_empty()
                 || !draft.source_namespace.is_empty(),
             has_partitions: tenancies.partitions.len() > 1 || !draft.partition.is_empty(),
-            mark: choices.last_hour.as_deref().map(|it| pair_state(context, &it.pair).0),
+            recent: choices.last_hour.as_deref().map(|it| RecentCalls::new(context, &it.pair)),
             last_hour: choices.last_hour.as_deref().map(|it| LastHourSection::new(context, it)),
             result: draft.is_complete().then(|| ReportPanel::new(context, ReportKind::Call)),
             commands: if draft.is_complete() {
@@ -89,5 +115,10 @@ fn command(context: &RenderContext<'_>, draft: &CallDraft) -> String {
     // A name that starts with a dash would be read as a flag.
     let end_of_flags = if source.starts_with('-') { " --" } else { "" };
     let (flags, source) = (context.partition_flag(), quoted(&source));
-    format!("consul troubleshoot call{flags}{end_of_flags} {source} {}", quoted(&destination))
+    let port = if draft.port.is_empty() {
+        String::new()
+    } else {
+        format!(" -port={}", quoted(&draft.port))
+    };
+    format!("consul troubleshoot call{flags}{port}{end_of_flags} {source} {}", quoted(&destination))
 }

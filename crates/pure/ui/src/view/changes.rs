@@ -40,6 +40,9 @@ struct Row<'a> {
     change: &'a Change,
     age: Age,
     time: String,
+    /// The descriptions of the token that made the change, and of the token that was changed.
+    token_name: Option<&'a str>,
+    object_name: Option<&'a str>,
     differences: &'a [Difference],
     rollback_url: Option<String>,
 }
@@ -48,7 +51,7 @@ impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, record: &'a RecentChanges) -> Self {
         let list = &context.data.page.list;
         let mut found: Vec<&Change> = record.changes.iter().collect();
-        found.retain(|change| matches_search(list, change));
+        found.retain(|change| matches_search(list, change, &context.data.revisions.token_names));
         let kinds = found.iter().filter_map(|it| Some((known_kind(it.kind.as_str())?, Tone::None)));
         let kinds: Vec<_> = kinds.collect();
         found.retain(|change| list.matches_status(change.kind.as_str()));
@@ -84,6 +87,8 @@ impl<'a> Row<'a> {
         let id = change_id(change);
         let revision = context.data.revisions.rows.get(&id);
         let revision = revision.filter(|_| !is_blocked(context, change));
+        let names = &context.data.revisions.token_names;
+        let is_token = matches!(change.kind, ObjectKind::AclToken | ObjectKind::LoginToken);
         let rollback_url = revision
             .filter(|it| it.can_roll_back)
             .map(|_| context.href("changes") + &Dialog::Rollback(id.as_str().into()).query());
@@ -92,6 +97,8 @@ impl<'a> Row<'a> {
             change,
             age: context.ago(&change.time),
             time: format_time(change.time),
+            token_name: names.get(&change.accessor).map(String::as_str),
+            object_name: names.get(&change.name).filter(|_| is_token).map(String::as_str),
             differences: revision.map(|it| it.differences.as_slice()).unwrap_or_default(),
             rollback_url,
         }

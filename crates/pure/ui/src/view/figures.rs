@@ -1,6 +1,9 @@
 //! The rate, errors and latency of a call, in words.
 
-use model::mesh::traffic::{FlowState, Latency};
+use model::mesh::{
+    history::Sample,
+    traffic::{FlowState, Latency},
+};
 use troubleshoot::topology::RecentCalls;
 
 use crate::data::Calls;
@@ -46,6 +49,26 @@ impl Figures {
             latency: sample.p95.map(duration).unwrap_or_default(),
             percentiles: String::new(),
         }
+    }
+}
+
+impl Calls {
+    /// Returns `None` without recent calls.
+    pub(super) fn of_link(recent: &RecentCalls) -> Option<Self> {
+        let per_second = f64::from(recent.calls_per_hour) / 3_600.0;
+        let p95 = recent.latency.map(|it| it.p95);
+        (recent.state != FlowState::Idle).then(|| Self {
+            sample: Sample::new(per_second, recent.calls, recent.failed, p95),
+            has_requests: recent.is_http,
+            has_connections: !recent.is_http,
+        })
+    }
+
+    pub(super) fn plus(mut self, other: Self) -> Self {
+        self.sample.add(other.sample);
+        self.has_requests |= other.has_requests;
+        self.has_connections |= other.has_connections;
+        self
     }
 }
 

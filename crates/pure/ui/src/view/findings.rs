@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::{Template, filters::HtmlSafe};
-use model::peering::{Diagnosis, PeriodStatus, Step};
+use model::peering::{Diagnosis, PeriodStatus, Step, referenced_group};
 use troubleshoot::{
     cluster::{ClusterReport, ServerSummary, gaps},
     commands::PeeringVerb,
@@ -28,6 +28,10 @@ const MAX_LISTED_PEERINGS: usize = 5;
 /// Maximum number of findings above the list of services.
 const MAX_BRIEF_FINDINGS: usize = 3;
 const END_EFFECT: &str = "Calls stop when the peering ends.";
+const ATTENTION: Badge = Badge::small(Tone::Warn, "warning", "Attention");
+
+/// The element ID and the title of a section of a page.
+type Section = (&'static str, &'static str);
 
 /// A conclusion, followed by the findings that lead to it.
 #[derive(Clone, Debug, Template)]
@@ -35,6 +39,8 @@ const END_EFFECT: &str = "Calls stop when the peering ends.";
 pub(super) struct FindingList {
     mark: Badge,
     headline: String,
+    /// The sections that can contradict an OK. `traffic.css` shows those that do in its place.
+    sections: &'static [Section],
     rows: Vec<FindingRow>,
     unlisted: usize,
     /// The hops that work, if `rows` has those that do not. They are shown on request.
@@ -124,7 +130,17 @@ impl FindingList {
         };
         let rows = open.into_iter().map(|finding| FindingRow::new(context, finding)).collect();
         let footnote = last_backup(&report.servers);
-        Self { unchecked: gaps::line(findings), footnote, ..Self::new(status, headline, rows) }
+        let sections: &[Section] = match context.data.page.topic {
+            PageKind::Services => &[("list", "Services")],
+            _ => &[
+                ("traffic", "Traffic"),
+                ("tiles", "Health"),
+                ("report-servers", "Servers"),
+                ("report-peerings", "Peerings"),
+            ],
+        };
+        let list = Self::new(status, headline, rows).yielding_to(sections);
+        Self { unchecked: gaps::line(findings), footnote, ..list }
     }
 
     /// Keeps the verdict and the summaries of the worst findings, and links to the rest.
@@ -151,6 +167,9 @@ impl FindingList {
             Status::Ok => "Yes. Every hop works. The application's responses are not checked.",
             Status::Warning => "Yes, with warnings. The application's responses are not checked.",
             Status::Broken => "No. The call fails at the broken hop below.",
+            Status::Unknown if recent_calls_succeed(context) => {
+                "Recent calls succeed, but not every hop could be checked."
+            }
             Status::Unknown => "Nothing is known to be broken, but not every hop was checked.",
         };
         let (passed, mut open): (Vec<_>, Vec<_>) =
@@ -159,7 +178,8 @@ impl FindingList {
         let [open, passed]: [Vec<FindingRow>; 2] = [open, passed]
             .map(|hops| hops.into_iter().map(|hop| FindingRow::new(context, hop)).collect());
         if open.is_empty() {
-            Self { is_path: true, ..Self::new(status, headline.to_owned(), passed) }
+            let list = Self::new(status, headline.to_owned(), passed);
+            Self { is_path: true, ..list.yielding_to(&[("pair-status", "Recent calls")]) }
         } else {
             Self { passed, ..Self::new(status, headline.to_owned(), open) }
         }
@@ -171,7 +191,11 @@ impl FindingList {
         let mut open: Vec<&Diagnosis> =
             diagnoses.iter().filter(|diagnosis| status(diagnosis) != Status::Ok).collect();
         open.sort_by_key(|diagnosis| std::cmp::Reverse(status(diagnosis).severity()));
-        let headline = match (open.len(), diagnoses.len()) {
+        // A group without members has a diagnosis too, but is no peering.
+        let is_peering = |it: &Diagnosis| referenced_group(&it.name).is_none();
+        let faulty = open.iter().filter(|it| is_peering(it)).count();
+        let headline = match (faulty, diagnoses.iter().filter(|it| is_peering(it)).count()) {
+            (0, _) if !open.is_empty() => "A peer group needs attention.".to_owned(),
             (_, 0) => "There are no peerings to check.".to_owned(),
             (0, _) => "No problems found.".to_owned(),
             (_, 1) => "The peering needs attention.".to_owned(),
@@ -180,13 +204,20 @@ impl FindingList {
         };
         let worst = diagnoses.iter().map(status).fold(Status::Ok, Status::worse);
         let rows = open.into_iter().map(|diagnosis| diagnosis_row(context, diagnosis)).collect();
-        Self::new(worst, headline, rows).truncated(MAX_LISTED_PEERINGS)
+        let list = Self::new(worst, headline, rows).truncated(MAX_LISTED_PEERINGS);
+        let is_own_page = matches!(context.data.page.topic, PageKind::Peer { .. });
+        list.yielding_to(if is_own_page { &[("traffic", "Traffic")] } else { &[] })
+    }
+
+    fn yielding_to(self, sections: &'static [Section]) -> Self {
+        if self.mark.tone == Tone::Ok { Self { sections, ..self } } else { self }
     }
 
     fn new(status: Status, headline: String, rows: Vec<FindingRow>) -> Self {
         Self {
             mark: status_badge(status),
             headline,
+            sections: &[],
             rows,
             unlisted: 0,
             passed: Vec::new(),
@@ -244,6 +275,15 @@ impl FindingRow {
             },
         }
     }
+}
+
+/// Returns `true` if the page's pair has calls in the last minute, none of which failed.
+fn recent_calls_succeed(context: &RenderContext<'_>) -> bool {
+    let Body::Call(call) = &context.data.body else { return false };
+    let recent = call.last_hour.as_ref().and_then(|hour| hour.pair.recent);
+    recent.is_some_and(|(status, sample)| {
+        status == Status::Ok && sample.calls_per_hour > 0 && sample.failed_per_hour == 0
+    })
 }
 
 fn prose(context: &RenderContext<'_>, text: &str) -> Option<Prose> {

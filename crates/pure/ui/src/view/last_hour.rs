@@ -1,9 +1,9 @@
 //! The full-width charts of a pair, with the changes on its path.
 
 use askama::{Template, filters::HtmlSafe};
-use model::{change::NOT_RECORDING, mesh::history::STEPS};
+use model::change::{Change, NOT_RECORDING};
 
-use super::chart::{Chart, Metric};
+use super::chart::{Chart, Metric, Span};
 use crate::{context::RenderContext, data::LastHour};
 
 /// Maximum number of changes that the values of one minute name.
@@ -14,6 +14,9 @@ const MAX_CHANGES_OF_MINUTE: usize = 3;
 pub(super) struct LastHourSection<'a> {
     context: &'a RenderContext<'a>,
     hour: &'a LastHour,
+    span: Span,
+    /// Number of changes that have no mark, because they precede the axis or exceed the limit.
+    unmarked: usize,
     plots: [Plot; 3],
     /// Newest first.
     minutes: Vec<Minute>,
@@ -39,15 +42,17 @@ struct Minute {
 impl<'a> LastHourSection<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, hour: &'a LastHour) -> Self {
         let pair = &hour.pair;
+        let span = Span::of([pair]);
+        let steps = span.0;
         let plots = Metric::ALL.map(|metric| {
             let top = metric.axis_top(metric.peak([pair]));
             let ticks = [top, top / 2].map(|value| metric.format(pair, value));
-            Plot { title: metric.title(), ticks, chart: Chart::new(metric, pair, top) }
+            Plot { title: metric.title(), ticks, chart: Chart::new(metric, pair, top, span) }
         });
-        let series = Metric::ALL.map(|metric| (metric, metric.values(pair)));
-        let rates = Metric::Rate.values(pair);
+        let series = Metric::ALL.map(|metric| (metric, metric.values(pair, span)));
+        let rates = Metric::Rate.values(pair, span);
         let minute = |age: usize| {
-            let step = STEPS - 1 - age;
+            let step = steps - 1 - age;
             let is_idle = rates.get(step) == Some(&Some(0));
             let values = series.each_ref().map(|(metric, values)| match values.get(step) {
                 _ if is_idle && *metric != Metric::Rate => "No calls".to_owned(),
@@ -56,12 +61,18 @@ impl<'a> LastHourSection<'a> {
             });
             Minute {
                 label: if age == 0 { "Now".to_owned() } else { format!("{age} min ago") },
-                x: format!("{:.2}%", step as f64 * 100.0 / STEPS as f64),
+                x: format!("{:.2}%", step as f64 * 100.0 / steps as f64),
                 values,
                 changes: changes_of_minute(hour, age),
             }
         };
-        Self { context, hour, plots, minutes: (0..STEPS).map(minute).collect() }
+        let earlier = hour.changes.iter().filter(|(age, _)| *age >= steps).count();
+        let unmarked = earlier + hour.omitted_changes;
+        Self { context, hour, span, unmarked, plots, minutes: (0..steps).map(minute).collect() }
+    }
+
+    fn token_name(&self, change: &Change) -> Option<&str> {
+        self.hour.token_names.get(&change.accessor).map(String::as_str)
     }
 }
 

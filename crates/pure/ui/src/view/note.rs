@@ -27,7 +27,12 @@ impl Note {
     }
 
     pub(super) fn of_summary(summary: &str, now: Option<Timestamp>) -> Self {
-        Self { now, ..Self::new(sentence(summary)) }
+        Self::new(sentence(summary)).at(now)
+    }
+
+    /// Sets the time to which the times in the text are relative.
+    pub(super) fn at(self, now: Option<Timestamp>) -> Self {
+        Self { now, ..self }
     }
 
     fn prose(&self) -> Prose {

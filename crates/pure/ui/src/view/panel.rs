@@ -1,5 +1,7 @@
 //! The section of a page that shows a diagnostic report. `assets/script/reports.js` fills it.
 
+use std::collections::BTreeSet;
+
 use askama::{Template, filters::HtmlSafe};
 use sha2::{Digest, Sha256};
 
@@ -10,6 +12,7 @@ use super::{
 };
 use crate::{
     context::{Age, RenderContext},
+    data::Body,
     page::PageKind,
     report::{Report, ReportContent, ReportKind},
 };
@@ -91,7 +94,14 @@ fn render(context: &RenderContext<'_>, report: &Report) -> String {
         ReportContent::Hosts(hosts) => {
             HostTables::new(context, hosts, report.checked_at).to_string()
         }
-        ReportContent::Diagnoses(all) => FindingList::peerings(context, all).to_string(),
+        ReportContent::Diagnoses(all) => match &context.data.body {
+            Body::Group(group) => {
+                let members: BTreeSet<_> = group.members.iter().map(|it| it.as_str()).collect();
+                let own = all.iter().filter(|it| members.contains(&*it.name));
+                FindingList::peerings(context, &own.cloned().collect::<Vec<_>>()).to_string()
+            }
+            _ => FindingList::peerings(context, all).to_string(),
+        },
         ReportContent::Denied(_) if is_start_page(context) => {
             let text = "Not checked: access is denied. The Overview gives the reason.";
             format!(r#"<p class="verdict"><span class="soft">{text}</span></p>"#)
@@ -113,6 +123,12 @@ fn peerings_digest(context: &RenderContext<'_>) -> String {
             let facts = (&peer.id, peer.state, peer.is_degraded(), peer.imported, peer.exported);
             hash.update(format!("{facts:?}{:?}", peer.condition.as_ref().map(|it| &it.code)));
         }
+    }
+    // Otherwise the report could contradict the calls beside it until its next run.
+    let pairs = context.data.peer_traffic.as_ref().and(context.data.traffic.as_ref());
+    let statuses = pairs.into_iter().flat_map(|it| &it.pairs).filter_map(|pair| pair.recent);
+    if let Some(worst) = statuses.map(|(status, _)| status.severity()).max().filter(|it| *it > 0) {
+        hash.update([worst]);
     }
     hex::encode(&hash.finalize()[..6])
 }

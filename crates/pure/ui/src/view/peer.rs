@@ -24,6 +24,7 @@ use super::{
     panel::ReportPanel,
     peer_dialogs::delete_dialog,
     peer_terms::{self, TermsForm},
+    peer_traffic::PeerTrafficSection,
     peers::menu,
     prose::{Prose, sentence},
     remedy::RemedyButton,
@@ -56,6 +57,7 @@ pub(super) struct View<'a> {
     trouble: Option<PeeringProblem>,
     retry: Option<RetryButton>,
     diagnosis: ReportPanel,
+    traffic: Option<PeerTrafficSection<'a>>,
     imported: Vec<&'a ServiceRow>,
     exported: Vec<&'a ExportRow>,
     bar: Option<FilterBar>,
@@ -136,6 +138,7 @@ impl<'a> View<'a> {
             trouble: PeeringProblem::for_quota(row, peer).or_else(|| PeeringProblem::for_peer(row)),
             retry: RetryButton::for_peer(context, row),
             diagnosis: ReportPanel::new(context, ReportKind::Peerings),
+            traffic: PeerTrafficSection::new(context, &peer.name),
             imported,
             exported,
             bar,
@@ -163,6 +166,10 @@ impl<'a> View<'a> {
 
     fn health(&self, service: &ServiceRow) -> Badge {
         imported_health(self.row, service)
+    }
+
+    fn has_ports(&self) -> bool {
+        self.imported.iter().any(|service| !service.ports.is_empty())
     }
 
     /// Returns the known quotas, each with its label and a badge if it needs attention.

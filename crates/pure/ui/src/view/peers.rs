@@ -138,7 +138,7 @@ pub(super) fn menu(context: &RenderContext<'_>, peer: &PeerRow, label_id: String
 }
 
 /// Describes a peer's problem and links to the next step.
-fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
+pub(super) fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
     let trouble = || peer.trouble.clone().unwrap_or_default();
     let page = || context.peer_url(&peer.name, Tab::Overview);
     let dialog_url = |dialog: Dialog| context.href("peers") + &dialog.query();

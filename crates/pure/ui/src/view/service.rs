@@ -1,9 +1,9 @@
 //! The service page: instances, checks and intentions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
-use model::{CheckServiceNode, Node, NodeService, ServiceKind};
+use model::{CheckServiceNode, Node, NodeService, ServiceKind, Str, mesh::port};
 use syntax::shell::quoted;
 use troubleshoot::topology::{Health, Sidecars};
 
@@ -40,6 +40,7 @@ pub(super) struct View<'a> {
     freshness: Option<FreshnessLabel>,
     consumers: Vec<ClusterLabel>,
     registered_by: String,
+    ports: String,
     tags: String,
     dns: String,
     traffic: TrafficSection,
@@ -143,6 +144,7 @@ impl<'a> View<'a> {
                 .map(|peer| ClusterLabel::new(context, peer))
                 .collect(),
             registered_by: external_sources(sources),
+            ports: mesh_ports(service, !location.peer.is_local()),
             tags: joined(&tags),
             dns: if escaped == *service.name { dns } else { String::new() },
             traffic: TrafficSection::new(context, "Traffic"),
@@ -171,6 +173,22 @@ impl<'a> View<'a> {
             ),
         }
     }
+}
+
+/// Lists the ports that callers can name. A call to a port reaches only the sidecars that offer it.
+fn mesh_ports(service: &Service, is_imported: bool) -> String {
+    let mut counts: BTreeMap<Str, usize> = BTreeMap::new();
+    for sidecar in &service.sidecars {
+        let names = port::listed(&sidecar.service, is_imported).filter_map(port::folded);
+        for name in names.collect::<BTreeSet<_>>() {
+            *counts.entry(name).or_default() += 1;
+        }
+    }
+    let all = service.sidecars.len();
+    let describe = |(name, count): (Str, usize)| {
+        if count == all { name.to_string() } else { format!("{name} ({count} of {all} proxies)") }
+    };
+    counts.into_iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 /// Applies the page's filters to the instances of a local service, if it has many.

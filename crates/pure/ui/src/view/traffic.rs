@@ -5,10 +5,10 @@ use model::{
     PeerName,
     mesh::{history::Sample, traffic::FlowEnd},
 };
-use troubleshoot::{report::Status, topology::ServiceRef};
+use troubleshoot::{ports, report::Status, topology::ServiceRef};
 
 use super::{
-    chart::{Chart, Metric},
+    chart::{Chart, Metric, Span},
     figures::Figures,
     findings::FindingRow,
     prose::{Prose, sentence},
@@ -27,6 +27,7 @@ pub(super) struct TrafficSection {
     title: &'static str,
     total: Option<Figures>,
     rows: Vec<Row>,
+    span: Span,
     omitted: usize,
     proxies_not_reporting: usize,
 }
@@ -66,13 +67,15 @@ impl TrafficSection {
     pub(super) fn new(context: &RenderContext<'_>, title: &'static str) -> Self {
         let Some(traffic) = &context.data.traffic else { return Self::default() };
         let tops = Metric::ALL.map(|metric| metric.peak(&traffic.pairs));
+        let span = Span::of(&traffic.pairs);
         let mut rows: Vec<Row> =
-            traffic.pairs.iter().map(|pair| row(context, pair, tops)).collect();
+            traffic.pairs.iter().map(|pair| row(context, pair, tops, span)).collect();
         rows.sort_by_key(|it| (it.figures.is_none(), it.mark.tone.sort_key()));
         Self {
             title,
             total: traffic.total.filter(|_| traffic.pairs.len() > 1).map(Figures::of_calls),
             rows,
+            span,
             omitted: traffic.omitted_pairs,
             proxies_not_reporting: traffic.proxies_not_reporting,
         }
@@ -88,7 +91,7 @@ fn pair_figures(pair: &PairRow) -> Option<Figures> {
 }
 
 /// `tops` has the top of each column's scale, in the order of [`Metric::ALL`].
-fn row(context: &RenderContext<'_>, pair: &PairRow, tops: [u32; 3]) -> Row {
+fn row(context: &RenderContext<'_>, pair: &PairRow, tops: [u32; 3], span: Span) -> Row {
     let names = [&pair.source, &pair.destination]
         .map(|end| end.as_ref().map(ToString::to_string).unwrap_or_default());
     let is_remarkable =
@@ -96,19 +99,24 @@ fn row(context: &RenderContext<'_>, pair: &PairRow, tops: [u32; 3]) -> Row {
     let (mark, fault) = pair_state(context, pair);
     let verdict = (pair.finding.is_none() && pair.recent.is_some_and(is_remarkable))
         .then(|| sentence(&pair.summary));
+    let port = pair.port.as_deref();
+    let names: Vec<&str> = names.iter().map(String::as_str).chain(port).collect();
+    let mut destination = end(context, pair.destination.as_ref(), "No route", true);
+    destination.name = ports::label(&destination.name, port);
+    let port = port.map(|it| format!("&port={}", encode_segment(it))).unwrap_or_default();
     Row {
-        id: element_id("pair", &names.each_ref().map(String::as_str)),
+        id: element_id("pair", &names),
         source: end(context, pair.source.as_ref(), "Unknown caller", false),
-        destination: end(context, pair.destination.as_ref(), "No route", true),
+        destination,
         mark,
         figures: pair_figures(pair),
-        rate: Chart::new(Metric::Rate, pair, tops[0]),
-        errors: Chart::new(Metric::Errors, pair, tops[1]),
-        latency: Chart::new(Metric::Latency, pair, tops[2]),
+        rate: Chart::new(Metric::Rate, pair, tops[0], span),
+        errors: Chart::new(Metric::Errors, pair, tops[1], span),
+        latency: Chart::new(Metric::Latency, pair, tops[2], span),
         note: fault.or(verdict).map(|text| Prose::new(&text, context.now)),
         finding: pair.finding.as_ref().map(|finding| FindingRow::new(context, finding)),
         check_url: match (&pair.source, &pair.destination) {
-            (Some(from), Some(to)) => check_url(context, &reference(from), &reference(to)),
+            (Some(from), Some(to)) => check_url(context, &reference(from), &reference(to)) + &port,
             _ => String::new(),
         },
     }

@@ -246,6 +246,7 @@ fn cluster(change: Change) -> SampleCluster {
 
 fn facts(sample: &SampleCluster, default_allow: bool) -> (Subject, Facts) {
     let query = DestinationQuery {
+        port: None,
         source: Caller { peer: PEER.into(), service: Service::in_default_tenancy("app") },
         destination: Service::in_default_tenancy("db"),
         datacenter: "fra1".into(),
@@ -253,7 +254,7 @@ fn facts(sample: &SampleCluster, default_allow: bool) -> (Subject, Facts) {
     };
     let facts = query.run(&Reader::new(&sample.store), sample);
     let DestinationQuery { source, destination, .. } = query;
-    (Subject { source, destination, peer: PeerName::local() }, facts)
+    (Subject { source, destination, peer: PeerName::local(), port: None }, facts)
 }
 
 /// Returns a cluster whose `web` calls a peer that replies with the facts of `exporter`.

@@ -2,7 +2,7 @@
 
 use model::{Tenancy, Timestamp, change::NOT_RECORDING};
 use serde_json::json;
-use state::Command;
+use state::{Annotations, Command, Envelope, FORMAT, RequestId};
 use ui::{
     Shell,
     data::{Body, Revisions},
@@ -71,6 +71,43 @@ fn names_the_token_and_the_discarded_changes() {
     let end = format!("2026-12-18 10:41:07 UTC + deny web Token {TOKEN_ACCESSOR_ID}");
     assert!(rows(&html)[0].ends_with(&end), "{html}");
     assert!(html.contains("discarded: host up to 1970-01-01 00:00:01 UTC."), "{html}");
+}
+
+#[test]
+fn token_is_named_by_its_description_for_readers_of_its_acls() {
+    let mut sample = recorded();
+    let mut apply = |accessor: Option<&str>, command| {
+        let index = sample.store.index() + 1;
+        let command = serde_json::from_value(command).unwrap();
+        let envelope =
+            Envelope { format: FORMAT, now: index, request_id: RequestId(index, 7), command };
+        let annotations =
+            Annotations { accessor: accessor.map(Into::into), ..Annotations::default() };
+        sample.store.apply_annotated(index, &envelope, &annotations);
+    };
+    let accessor = "0a1b2c3d-1a0f-4e9d-8c7b-6a5948372612";
+    let token = json!({"accessor_id": accessor, "secret_id": "hunter2", "grants": {},
+        "description": format!("Release bot {XSS_PAYLOAD}")});
+    apply(None, json!({"Acl": {"TokenPut": {"token": token, "create": true}}}));
+    let tenancy = Tenancy::default();
+    let mut entry =
+        model::ConfigEntry::decode(&json!({"Kind": "service-defaults", "Name": "ads"})).unwrap();
+    entry.set_tenancy(&tenancy);
+    entry.normalize().unwrap();
+    apply(Some(accessor), json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
+
+    let html = sample.html(&format!("{PAGE}?filter=release"));
+    let [row, creation] = &*rows(&html) else { panic!("{html}") };
+    assert!(creation.starts_with("acl-token &#34;Release bot "), "{creation}");
+    assert!(row.contains("Token &#34;Release bot ") && !row.contains(accessor), "{row}");
+    assert!(find_injections(&html).is_empty());
+    let rules = r#"service_prefix "" { policy = "read" }"#;
+    let html = sample.data_with_rules(PAGE, rules).html(&shell());
+    assert!(html.contains("service-defaults ads") && !html.contains("Release bot"), "{html}");
+    assert!(
+        rows(&sample.data_with_rules(&format!("{PAGE}?filter=release"), rules).html(&shell()))
+            .is_empty()
+    );
 }
 
 #[test]

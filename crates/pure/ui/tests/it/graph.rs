@@ -8,6 +8,8 @@ use super::{
     sample_mesh::{call, flow, mesh_service, shop, upstream},
 };
 
+const BRANCHES: &str = "<ul class=\"branches\">";
+
 /// Registers services with their upstreams, each named `[PEER/]NAME`, and reports successful calls.
 fn add(sample: &mut SampleCluster, services: &[(&str, &[&str])]) {
     for (name, targets) in services {
@@ -84,11 +86,30 @@ fn selection_follows_paths_through_a_cycle_and_into_a_peer() {
     let html = store().html("fra1/topology?focus=node--cart");
     assert_eq!(edges(&html), ["cart>tax OK", "cart>stock OK", "tax>cart OK", "web>cart OK"]);
     for name in ["web", "cart", "tax", "search", "stock"] {
-        assert_eq!(html.matches(&format!("\"><b>{name}</b>")).count(), 1, "{name}");
+        let (drawing, _) = html.split_once(BRANCHES).unwrap();
+        assert_eq!(drawing.matches(&format!("\"><b>{name}</b>")).count(), 1, "{name}");
     }
     let html = store().html("fra1/topology?focus=nosuch");
     assert!(html.contains("has none of these calls"));
     assert!(edges(&html).contains(&"search>search OK".to_owned()));
+}
+
+#[test]
+fn phone_has_a_branch_for_each_highlighted_edge_and_faults_first() {
+    let callers = |html: String| -> Vec<String> {
+        let list = html.split_once(BRANCHES).unwrap().1.split_once("<figcaption").unwrap().0;
+        let names = |part: &str| {
+            let names = part.split("<b>").skip(1).map(|it| it.split_once('<').unwrap().0);
+            Vec::from_iter(names).join(" ")
+        };
+        list.split("<li id=\"from-").skip(1).map(names).collect()
+    };
+    let mut sample = SampleCluster::empty();
+    add(&mut sample, &[("web", &["cart", "ads"]), ("cart", &["db"]), ("db", &[]), ("ads", &[])]);
+    assert_eq!(callers(sample.html("fra1/topology")), ["web ads cart", "cart db"]);
+    assert_eq!(callers(sample.html("fra1/topology?focus=node--db")), ["web cart", "cart db"]);
+    fail(&mut sample, ["cart", "db"], Reason::ConnectFailed, 100);
+    assert_eq!(callers(sample.html("fra1/topology")), ["cart db", "web ads cart"]);
 }
 
 #[test]
@@ -98,7 +119,7 @@ fn peer_group_is_one_box_whose_edge_shows_the_worst_member() {
     let html = grouped(&sample, "fra1/topology?filter=till");
     assert_eq!(edges(&html), ["till>cart Warning"]);
     assert_eq!(html.matches("<div class=\"group\"><b title=\"group:sites\"").count(), 1);
-    assert!(html.contains("class=\"rate\">1 of 3 peers<"));
+    assert!(html.contains("class=\"rate figure\">1 of 3 peers<"));
     let html = grouped(&sample, "fra1/topology?filter=till&peer=warehouse-leipzig");
     assert_eq!(edges(&html), ["till>cart OK"]);
 }

@@ -13,6 +13,7 @@ mod lists;
 mod mesh_pages;
 mod navigation;
 mod partners;
+mod peer_traffic;
 mod previews;
 mod rendered;
 mod reports;

@@ -111,6 +111,16 @@ fn diagnosis(name: &str, verdict: &str, text: &str) -> Diagnosis {
 }
 
 #[test]
+fn empty_group_is_not_counted_as_a_peering() {
+    for (verdict, expected) in [("BROKEN", "1 of 2 peerings needs"), ("OK", "A peer group needs")] {
+        let all = [("ams1", verdict), ("lon1", "OK"), ("group:trial", "BROKEN")];
+        let content = ReportContent::Diagnoses(all.map(|(it, v)| diagnosis(it, v, "x")).into());
+        let html = render("fra1/peers", ReportKind::Peerings, content);
+        assert!(html.contains(expected), "{html}");
+    }
+}
+
+#[test]
 fn node_list_takes_the_leader_only_from_a_report() {
     let mut sample = SampleCluster::new();
     assert!(!sample.html("fra1/nodes").contains("report=servers"));

@@ -1,6 +1,6 @@
 //! A sample cluster with peers in every state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::Cell, collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, ConfigEntry, HealthCheck, KvEntry, Node, NodeService, PeeringState, Scope,
@@ -29,7 +29,8 @@ const NOW_MS: u64 = 1_797_590_467_000;
 /// A store and the leader's peering stream state.
 pub(crate) struct SampleCluster {
     pub(crate) store: Store,
-    live: LivePeerings,
+    /// The peerings as the leader reports them.
+    live: Vec<Arc<StoredPeering>>,
     /// The state that the leader reports, by peering ID.
     states: BTreeMap<Str, PeeringState>,
     /// The status of every stream, as [`Self::set_peering`] left it.
@@ -40,6 +41,8 @@ pub(crate) struct SampleCluster {
     pub(crate) proxies: BTreeMap<String, ProxyStatus>,
     /// The recent calls of the proxies that report them, by proxy ID.
     pub(crate) flows: BTreeMap<String, Vec<Flow>>,
+    /// Number of times that the calls of a proxy were read.
+    pub(crate) traffic_reads: Cell<usize>,
     pub(crate) histories: Vec<PairHistory>,
     pub(crate) known_pairs: Vec<KnownPair>,
     /// The reply of every peer to every inquiry.
@@ -69,6 +72,7 @@ impl query::LeaderView for SampleCluster {
     }
 
     fn proxy_traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
+        self.traffic_reads.set(self.traffic_reads.get() + 1);
         Some(Traffic { flows: self.flows.get(&*proxy.service.id)?.clone(), ..Traffic::default() })
     }
 
@@ -103,12 +107,13 @@ impl SampleCluster {
     pub(crate) fn empty() -> Self {
         Self {
             store: Store::default(),
-            live: LivePeerings::default(),
+            live: Vec::new(),
             states: BTreeMap::new(),
             stream: None,
             tunnel: None,
             proxies: BTreeMap::new(),
             flows: BTreeMap::new(),
+            traffic_reads: Cell::new(0),
             histories: Vec::new(),
             known_pairs: Vec::new(),
             peer_reply: None,
@@ -140,7 +145,15 @@ impl SampleCluster {
     pub(crate) fn set_peering(&mut self, row: &StoredPeering) {
         self.states.insert(row.peering.id.clone(), row.peering.state);
         self.stream.clone_from(&row.live);
-        self.live = LivePeerings::new([Arc::new(row.clone())]);
+        self.live = vec![Arc::new(row.clone())];
+    }
+
+    /// Adds a peering. `index` makes its ID unique.
+    pub(crate) fn add_peer(&mut self, index: usize, name: &str, state: PeeringState) {
+        let mut row = self.create_peering(index, name);
+        row.peering.state = state;
+        self.states.insert(row.peering.id.clone(), state);
+        self.live.push(Arc::new(row));
     }
 
     fn acquire_lock(&mut self) {
@@ -165,12 +178,12 @@ impl SampleCluster {
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
         let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
         let reader = state::Reader::with_authorizer(&self.store, &authorizer);
-        page.data(&reader, &self.live, self)
+        page.data(&reader, &LivePeerings::new(self.live.clone()), self)
     }
 
     pub(crate) fn data_for_page(&self, page: &Page) -> PageData {
         let reader = state::Reader::new(&self.store);
-        page.data(&reader, &self.live, self)
+        page.data(&reader, &LivePeerings::new(self.live.clone()), self)
     }
 
     pub(crate) fn html(&self, path: &str) -> String {
@@ -309,7 +322,7 @@ impl SampleCluster {
             self.states.insert(row.peering.id.clone(), state);
             rows.push(Arc::new(row));
         }
-        self.live = LivePeerings::new(rows);
+        self.live = rows;
     }
 
     /// Creates a peering. This cluster is the dialer for odd indexes and the acceptor for even
@@ -318,7 +331,7 @@ impl SampleCluster {
         let addresses =
             if index % 2 == 1 { vec!["10.4.0.12:8503", "10.4.0.13:8503"] } else { vec![] };
         let peering = serde_json::from_value(json!({
-            "ID": format!("462c45e8-018e-f19d-85eb-1fc1bcc2ef1{index}"), "Name": name,
+            "ID": format!("462c45e8-018e-f19d-85eb-1fc1bcc2{:04x}", 0xef10 + index), "Name": name,
             "Meta": {"env": "production"}, "Remote": {"Datacenter": format!("{name}-dc")},
             "PeerServerAddresses": addresses, "State": "PENDING",
         }));

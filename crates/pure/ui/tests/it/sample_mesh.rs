@@ -109,7 +109,7 @@ pub(crate) fn flow(direction: Direction, ends: [&str; 2], failures: &[(Reason, u
         period: Duration::from_secs(10),
         latest: counts,
         latency: Some(Latency { p50: 2_000, p95: 12_000, p99: 40_000 }),
-        ..Flow::new(FlowKey { direction, source, destination }, true)
+        ..Flow::new(FlowKey { direction, source, destination, port: None }, true)
     }
 }
 

@@ -91,7 +91,8 @@ fn peer_callers_are_denied_unless_the_service_is_exported() {
     sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "api",
         "Sources": [{"Name": "picking", "Peer": "ams1", "Action": "allow"}]}));
     let blocked = call(&sample.html("fra1/topology"), "picking in ams1 → calls api");
-    assert!(blocked.starts_with("Blocked Deny") && blocked.contains("not exported"), "{blocked}");
+    assert!(blocked.starts_with("Blocked Not evaluated"), "{blocked}");
+    assert!(blocked.contains("not exported") && !blocked.contains("Deny"), "{blocked}");
     sample.write_config_entry(&json!({"Kind": "exported-services", "Name": "default",
         "Services": [{"Name": "api", "Consumers": [{"Peer": "ams1"}]}]}));
     let html = sample.html("fra1/topology?peer=ams1");

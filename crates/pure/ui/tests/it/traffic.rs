@@ -10,12 +10,14 @@ use model::mesh::{
 };
 use serde_json::json;
 use state::{Command, Envelope, FORMAT, RequestId};
+use troubleshoot::report::{Code, Finding};
+use ui::report::{Report, ReportContent, ReportKind};
 
 use super::{
     escaping::{XSS_PAYLOAD, find_injections},
     sample::{SampleCluster, shell},
     sample_mesh::{call, flow, shop},
-    text::{row, rows},
+    text::{row, rows, visible},
 };
 
 /// Returns a cluster in which `web` calls a peer's `stock`, fails to call `api`, and called
@@ -34,6 +36,7 @@ fn busy() -> SampleCluster {
         sample.histories.push(PairHistory {
             source: end("web"),
             destination: Some(end(destination)),
+            port: None,
             is_http: true,
             samples,
         });
@@ -62,7 +65,7 @@ fn failing_pair_comes_first_with_its_last_hour() {
             "web → calls api Broken 10 req/s peak 20 req/s 100% peak 100% 12 ms peak 12 ms";
         assert!(first.starts_with(figures), "{first}");
         assert!(html.contains("20 req/s in total, 50% errors"), "{html}");
-        assert!(html.contains("Rate in the last hour: peak 20 req/s, no data for 58 min"));
+        assert!(html.contains("Rate in the last 40 minutes: peak 20 req/s, no data for 28 min"));
     }
     let earlier = call(&sample.html("fra1/services/admin"), "web → calls admin");
     let peaks = "No recent calls no data peak 77 req/s no data peak 25% no data peak 5.0 ms";
@@ -141,8 +144,53 @@ fn changed() -> SampleCluster {
 fn small_charts_share_a_scale_and_link_to_their_pair() {
     let html = busy().html("fra1/services/web");
     // 20 req/s are 26% of the other pair's 77 req/s.
-    assert!(html.contains(r#"d="M30 74V74h1M59 87V87h1""#), "{html}");
+    assert!(html.contains(r#"d="M150 74V74h15M585 87V87h15""#), "{html}");
     assert_eq!(html.matches(r#"destination=api"><svg class="chart""#).count(), 3);
+}
+
+#[test]
+fn axis_fits_the_data_and_only_missing_reports_are_a_gap() {
+    let mut sample = busy();
+    sample.histories.truncate(1);
+    let known = sample.histories[0].samples[30].take();
+    let idle = Some(Sample::default());
+    for (samples, span, gap) in [
+        (vec![known], "2 minutes", None),
+        (vec![known, idle, idle, idle, known], "8 minutes", None),
+        (vec![known, None, known], "4 minutes", Some(r#"x="300" width="150""#)),
+        (vec![known; 41], "hour", None),
+    ] {
+        sample.histories[0].samples = [vec![None; STEPS - samples.len()], samples].concat();
+        for html in [PAIR, "fra1/overview", "fra1/services/web"].map(|path| sample.html(path)) {
+            assert!(html.contains(&format!("Latency (p95) in the last {span}: peak")), "{span}");
+            assert_eq!(html.contains("no data"), gap.is_some(), "{span}");
+            let shaded = format!(r#"<rect class="gap" {}"#, gap.unwrap_or_default());
+            assert_eq!(html.matches(&shaded).count(), if gap.is_some() { 3 } else { 0 }, "{span}");
+        }
+    }
+}
+
+#[test]
+fn pair_page_has_the_cause_before_the_chart() {
+    let html = busy().html(PAIR);
+    let (above, _) = html.split_once(r#"<svg class="chart""#).unwrap();
+    let (status, _) = above.split_once(r#"id="report-call""#).unwrap();
+    assert!(visible(status).contains("Broken All of the latest requests failed: "), "{status}");
+}
+
+#[test]
+fn working_call_has_only_the_verdict_of_its_trace() {
+    let mut sample = busy();
+    let working = flow(Outbound, ["web", "api"], &[]);
+    sample.flows.insert("web-sidecar-proxy".to_owned(), vec![working]);
+    let data = sample.data(PAIR);
+    let hop = Finding::needs(Code::IntentionUnreadable, "The decision", "x:read");
+    let content = ReportContent::Findings(vec![hop]);
+    let report = Report { kind: ReportKind::Call, checked_at: data.now, content };
+    let html = data.html_with_report(&shell(), Some(&report));
+    let text = visible(html.split_once(r#"id="recent-calls">"#).unwrap().1);
+    assert!(text.contains("The latest requests succeeded.") && !text.contains("OK"), "{text}");
+    assert!(text.contains("Unknown Recent calls succeed, but not every hop"), "{text}");
 }
 
 #[test]
@@ -178,7 +226,7 @@ fn chart_marks_the_readable_changes_of_the_hour_on_the_path() {
     assert!(busy().html(PAIR).contains(model::change::NOT_RECORDING));
     let mut sample = changed();
     let html = sample.html(PAIR);
-    assert!(html.contains("Changes on the path: 1<") && html.contains(r#"<line x1="50.00%""#));
+    assert!(html.contains("Changes on the path: 1<") && html.contains(r#"<line x1="25.00%""#));
     assert!(row(&html, "29").contains("20 req/s 25% 5.0 ms service-resolver api"));
 
     sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "api",

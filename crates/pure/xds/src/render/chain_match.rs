@@ -7,9 +7,12 @@ use std::{
 
 use mesh::{
     BindAddress,
-    plan::{ChainMatch, Discovery, Forwarding, Listener, Plan},
+    plan::{ChainMatch, Discovery, DownstreamTls, Forwarding, Listener, Plan},
 };
-use model::Str;
+use model::{
+    Str,
+    mesh::port::{ALPN_PREFIX, protocol_name},
+};
 
 use super::output::Output;
 use crate::proto::{
@@ -24,19 +27,28 @@ pub(super) struct Condition {
     address: Option<IpAddr>,
     server_name: Option<Str>,
     source: Option<(IpAddr, u8)>,
+    /// An ALPN protocol. Envoy tries those of the ClientHello in their order.
+    protocol: Option<Str>,
 }
 
-/// The conditions of a listener, each with the index of its chain in the plan.
+/// The conditions of a listener, each with the index of its chain in the plan, or with `None` if
+/// its connections are closed.
 ///
 /// A chain is repeated for each of its names and addresses, so that a new one, such as a new peer's
 /// server name, leaves the connections of the others open.
 #[derive(Debug)]
-pub(super) struct Conditions(pub(super) BTreeMap<Condition, usize>);
+pub(super) struct Conditions(pub(super) BTreeMap<Condition, Option<usize>>);
 
 impl Conditions {
     pub(super) fn new(listener: &Listener, output: &mut Output) -> Self {
         let mut conditions = BTreeMap::new();
+        let mut named_ports: BTreeMap<&ChainMatch, Vec<(Str, usize)>> = BTreeMap::new();
         for (index, chain) in listener.filter_chains.iter().enumerate() {
+            if let Some(name) = &chain.port {
+                let protocol = protocol_name(name).into();
+                named_ports.entry(&chain.matching).or_default().push((protocol, index));
+                continue;
+            }
             for condition in split(&chain.matching) {
                 match condition.server_name.as_ref().filter(|name| !is_server_name(name)) {
                     Some(name) => output.warn(format!(
@@ -44,7 +56,7 @@ impl Conditions {
                         listener.name
                     )),
                     // Envoy rejects a listener in which two chains have the same condition.
-                    None => drop(conditions.entry(condition).or_insert(index)),
+                    None => drop(conditions.entry(condition).or_insert(Some(index))),
                 }
             }
         }
@@ -59,6 +71,27 @@ impl Conditions {
                 conditions.entry(with_port).or_insert(*index);
             }
         }
+        // Named ports refine each condition of the chain for the default port. A caller offers the
+        // bare prefix after its port, so it matches that only if the port is unknown.
+        let mut refined = Vec::new();
+        for (condition, index) in &conditions {
+            let Some(chain) = index.and_then(|index| listener.filter_chains.get(index)) else {
+                continue;
+            };
+            let named = named_ports.get(&chain.matching).map_or(&[][..], Vec::as_slice);
+            // A gateway inspects the ClientHello anyway, so it closes such calls even without any
+            // port. A caller that learns of the first port before the gateway would otherwise pool
+            // a connection to the default one.
+            let terminates_name = condition.server_name.is_some()
+                && matches!(chain.tls, Some(DownstreamTls::Mutual { .. }));
+            if named.is_empty() && !terminates_name {
+                continue;
+            }
+            let offering = |protocol| Condition { protocol: Some(protocol), ..condition.clone() };
+            refined.extend(named.iter().map(|(it, index)| (offering(it.clone()), Some(*index))));
+            refined.push((offering(ALPN_PREFIX.into()), None));
+        }
+        conditions.extend(refined);
         Self(conditions)
     }
 
@@ -68,7 +101,7 @@ impl Conditions {
         let is_compound = |key: &Condition| {
             key.port.is_some() && (key.address.is_some() || key.server_name.is_some())
         };
-        self.0.get(&Condition::default()).copied().filter(|_| self.0.keys().any(is_compound))
+        self.0.get(&Condition::default()).copied()?.filter(|_| self.0.keys().any(is_compound))
     }
 
     /// Returns `true` if only some connections are expected to start with a ClientHello.
@@ -80,6 +113,23 @@ impl Conditions {
         let mut filters = Vec::new();
         if is_redirected(listener, plan) {
             filters.push(listener_filter("original_dst", "OriginalDst"));
+        }
+        let inspector = |filter_disabled| ListenerFilter {
+            filter_disabled,
+            ..listener_filter("tls_inspector", "TlsInspector")
+        };
+        // An uninspected call for a named port would reach the default one. Exempt only the
+        // destination ports whose own chains do not read the ClientHello, such as a permissive one.
+        if self.0.keys().any(|key| key.protocol.is_some()) {
+            let mut exempt: BTreeSet<u16> = self.0.keys().filter_map(|key| key.port).collect();
+            let inspected =
+                self.0.keys().filter(|key| key.server_name.is_some() || key.protocol.is_some());
+            for port in inspected.filter_map(|key| key.port) {
+                exempt.remove(&port);
+            }
+            let exempt = Vec::from_iter(exempt);
+            filters.push(inspector((!exempt.is_empty()).then(|| any_port_of(&exempt))));
+            return filters;
         }
         let named = self.0.keys().filter(|key| key.server_name.is_some());
         let mut ports: BTreeSet<Option<u16>> = named.map(|key| key.port).collect();
@@ -96,9 +146,7 @@ impl Conditions {
             // The inspector waits for the client's first bytes, which would stall a protocol in
             // which the server speaks first.
             let ports: Option<Vec<u16>> = ports.into_iter().collect();
-            let filter_disabled = ports.map(|ports| all_ports_except(&ports));
-            let inspector = listener_filter("tls_inspector", "TlsInspector");
-            filters.push(ListenerFilter { filter_disabled, ..inspector });
+            filters.push(inspector(ports.map(|ports| all_ports_except(&ports))));
         }
         filters
     }
@@ -114,6 +162,7 @@ impl Condition {
             destination_port: self.port.map(u32::from),
             prefix_ranges: self.address.map(|ip| range((ip, u8::MAX))).into_iter().collect(),
             server_names: self.server_name.iter().map(Str::to_string).collect(),
+            application_protocols: self.protocol.iter().map(Str::to_string).collect(),
             source_prefix_ranges: self.source.map(range).into_iter().collect(),
         })
     }
@@ -170,17 +219,20 @@ fn listener_filter(name: &str, message: &str) -> ListenerFilter {
 }
 
 fn all_ports_except(ports: &[u16]) -> ListenerPredicate {
+    ListenerPredicate { not_match: Some(Box::new(any_port_of(ports))), ..Default::default() }
+}
+
+fn any_port_of(ports: &[u16]) -> ListenerPredicate {
     let only = |port: &u16| {
         let range = Int32Range { start: i32::from(*port), end: i32::from(*port) + 1 };
         ListenerPredicate { destination_port_range: Some(range), ..Default::default() }
     };
-    let listed = match ports {
+    match ports {
         // Envoy rejects an `or_match` with fewer than two rules.
         [port] => only(port),
         _ => ListenerPredicate {
             or_match: Some(ListenerPredicateSet { rules: ports.iter().map(only).collect() }),
             ..Default::default()
         },
-    };
-    ListenerPredicate { not_match: Some(Box::new(listed)), ..Default::default() }
+    }
 }

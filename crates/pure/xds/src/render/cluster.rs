@@ -61,7 +61,7 @@ pub(super) fn render(
         connect_timeout: Some(proto::duration(timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT))),
         ..Default::default()
     };
-    match cluster.tls.as_ref().map(|tls| tls::upstream(tls, plan, secrets)).transpose() {
+    match tls::upstream(cluster, plan, secrets) {
         Ok(socket) => message.transport_socket = socket,
         Err(reason) => {
             output.warn(format!("{} cannot be called: {reason}", cluster.description));
@@ -253,7 +253,9 @@ fn http_options(name: &str, cluster: &Cluster) -> Option<Any> {
     if !matches!(cluster.protocol, Protocol::Http2 | Protocol::Grpc) {
         return None;
     }
-    let follows_caller = name == LOCAL_APP;
+    // The cluster of a named port is `local_app~PORT`.
+    let follows_caller = matches!(cluster.discovery, Discovery::Application(_))
+        && name.split('~').next() == Some(LOCAL_APP);
     let connection_keepalive = cluster.has_http2_keepalive.then(|| proto::KeepaliveSettings {
         interval: Some(proto::duration(PING_INTERVAL)),
         timeout: Some(proto::duration(PING_TIMEOUT)),

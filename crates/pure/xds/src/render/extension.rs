@@ -186,7 +186,11 @@ fn locate(filters: &[Filter], position: &Position) -> Option<usize> {
     let is_rbac = |name: &str| matches!(name, HTTP_RBAC | NETWORK_RBAC);
     match position {
         // The sampling filter stays first, because it must see the requests that others refuse.
-        Position::First => Some(first(traffic::SAMPLING_FILTER).map_or(0, |index| index + 1)),
+        // No extension may see a forged caller header either.
+        Position::First => {
+            let fixed = first(http::CALLER_HEADER_FILTER).max(first(traffic::SAMPLING_FILTER));
+            Some(fixed.map_or(0, |index| index + 1))
+        }
         Position::Last => Some(filters.len()),
         Position::BeforeLast(name) if !is_rbac(name) => last(name),
         Position::AfterFirst(name) if !is_rbac(name) => Some(first(name)? + 1),

@@ -3,12 +3,14 @@
 use mesh::plan::{ClientCertHeader, Http, Protocol};
 use model::config_entry::RequestNormalization;
 
-use super::{access_log::AccessLogs, matcher, older, output::Output, tracing};
+use super::{access_log::AccessLogs, caller_header, matcher, older, output::Output, tracing};
 use crate::{
     proto::{
         self, Any, ClientCertDetails, ConfigSource, Empty, Filter, HeaderRule,
         HttpConnectionManager, MetadataEntry,
-        http_connection_manager::{ForwardClientCertDetails, PathWithEscapedSlashesAction},
+        http_connection_manager::{
+            CodecType, ForwardClientCertDetails, PathWithEscapedSlashesAction,
+        },
         http_protocol_options::HeadersWithUnderscoresAction,
         string_matcher::MatchPattern,
     },
@@ -18,6 +20,7 @@ use crate::{
 /// Envoy rejects a listener whose limit on request headers is 0 or exceeds this.
 const MAX_HEADERS_KB: u32 = 8192;
 const CLIENT_CERT_HEADER: &str = "x-forwarded-client-cert";
+pub(super) const CALLER_HEADER_FILTER: &str = "consul_caller_header";
 /// The keys of Consul's dynamic metadata, in the order of the groups of [`LAST_SERVICE_ID`].
 const CALLER_METADATA: [&str; 5] =
     ["trust-domain", "partition", "namespace", "datacenter", "service"];
@@ -27,6 +30,7 @@ const LAST_SERVICE_ID: &str =
 /// Returns the connection manager. `rbac` has the HTTP filters that enforce intentions, if any.
 pub(super) fn filter(
     http: &Http,
+    has_named_port: bool,
     stat_prefix: String,
     rbac: Vec<Filter>,
     local_reply_config: Option<proto::LocalReplyConfig>,
@@ -48,9 +52,16 @@ pub(super) fn filter(
             .map(|size| size.min(MAX_HEADERS_KB)),
         local_reply_config,
         access_log: logs.of_filter(),
-        upgrade_configs: vec![proto::UpgradeConfig { upgrade_type: "websocket".into() }],
         ..Default::default()
     };
+    if caller_header::allows_upgrades(http, output) {
+        manager.upgrade_configs = vec![proto::UpgradeConfig { upgrade_type: "websocket".into() }];
+    }
+    // Envoy looks for the HTTP/2 preface only if ALPN has selected nothing. It would take the name
+    // of a port for HTTP/1.
+    if has_named_port && http.protocol != Protocol::Http {
+        manager.set_codec_type(CodecType::Http2);
+    }
     if let Some(hops) = http.trusted_hops {
         manager.use_remote_address = Some(true);
         manager.xff_num_trusted_hops = hops;
@@ -71,7 +82,7 @@ pub(super) fn filter(
         ClientCertHeader::Sanitize => {
             // In `Sanitize` mode, Envoy would remove the header before the RBAC filter reads it.
             // Forward it instead, and remove it in a later filter.
-            request_rules.push(remove_client_cert_header());
+            request_rules.push(remove_header(CLIENT_CERT_HEADER));
             let only_uri = ClientCertDetails { uri: true, ..Default::default() };
             (ForwardClientCertDetails::AppendForward, Some(only_uri))
         }
@@ -85,6 +96,9 @@ pub(super) fn filter(
 
     // Filters run in order: RBAC must precede the removal of the header, and the router is last.
     let filters = &mut manager.http_filters;
+    if !http.caller_header.is_ignored() {
+        filters.push(caller_header_filter());
+    }
     if http.protocol == Protocol::Grpc {
         let statistics = proto::GrpcStats { stats_for_all_methods: Some(true) };
         filters.push(http_filter("grpc_stats", "FilterConfig", &statistics));
@@ -95,6 +109,7 @@ pub(super) fn filter(
         let config = proto::HeaderToMetadata { request_rules };
         filters.push(http_filter("header_to_metadata", "Config", &config));
     }
+    filters.extend(caller_header::trailer_filter(http, output.envoy));
     filters.push(http_filter("router", "Router", &Empty {}));
     let type_name =
         "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
@@ -149,9 +164,18 @@ fn caller_rule(key: &str, group: u8, pattern: &proto::RegexMatcher) -> HeaderRul
 }
 
 /// A rule has to write some metadata in order to remove its header.
-fn remove_client_cert_header() -> HeaderRule {
+fn remove_header(name: &str) -> HeaderRule {
     let entry = MetadataEntry { value: "true".into(), ..metadata_entry("sanitized") };
-    HeaderRule { header: CLIENT_CERT_HEADER.into(), on_header_present: Some(entry), remove: true }
+    HeaderRule { header: name.into(), on_header_present: Some(entry), remove: true }
+}
+
+/// Returns the filter that hides a forged caller header from intentions and extensions. The routes
+/// remove it only after those have run.
+fn caller_header_filter() -> Filter {
+    let request_rules = vec![remove_header(model::mesh::caller_header::NAME)];
+    let config = proto::HeaderToMetadata { request_rules };
+    let type_name = "envoy.extensions.filters.http.header_to_metadata.v3.Config";
+    Filter::inline(CALLER_HEADER_FILTER, Any::pack(type_name, &config))
 }
 
 fn metadata_entry(key: &str) -> MetadataEntry {

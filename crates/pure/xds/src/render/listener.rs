@@ -17,8 +17,11 @@ use model::{PeerName, join::HostId};
 
 use super::{
     access_log::AccessLogs,
+    caller_header,
     chain_match::Conditions,
-    client_cert, cluster, gateway_certificate, http, jwt, limits,
+    client_cert,
+    closed::closed,
+    cluster, gateway_certificate, http, jwt, limits,
     output::Output,
     rbac::{self, Grants, Layer, Removed},
     removals::Removals,
@@ -30,7 +33,7 @@ use super::{
 use crate::{
     proto::{self, Address, Any, Empty, Filter, Metadata, TrafficDirection, TransportSocket},
     release::Feature,
-    resource::{Resource, ResourceType},
+    resource::{Fallback, Resource, ResourceType},
     traffic::Reporting,
 };
 
@@ -124,9 +127,9 @@ impl<'a> ListenerRenderer<'a> {
 
         // Envoy gets one copy of a chain for each of its server names and addresses.
         let conditions = Conditions::new(listener, self.output);
-        let matched = conditions.0.iter().filter_map(|(condition, index)| {
-            let chain = chains.get(*index)?.clone();
-            Some(proto::FilterChain { filter_chain_match: condition.to_proto(), ..chain })
+        let matched = conditions.0.iter().map(|(condition, index)| {
+            let chain = index.and_then(|index| chains.get(index)).cloned().unwrap_or_default();
+            proto::FilterChain { filter_chain_match: condition.to_proto(), ..chain }
         });
         let mut filter_chains: Vec<_> = matched.collect();
         if filter_chains.is_empty() {
@@ -156,7 +159,13 @@ impl<'a> ListenerRenderer<'a> {
             connection_balance_config: listener.balances_connections.then_some(exact_balance),
             access_log,
         };
-        let resource = Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
+        let routes = routes.into_iter().collect();
+        let mut resource = Resource::new(listener.name.clone(), &message, routes);
+        if listener.filter_chains.iter().any(caller_header::has_filter) {
+            // An Envoy without Lua rejects the listener, and would keep the one without the filter.
+            let fallback = closed(ResourceType::Listener, &resource);
+            resource = resource.with_fallback(Fallback::Closed, fallback);
+        }
         self.output.resources.insert(ResourceType::Listener, resource);
     }
 
@@ -208,6 +217,7 @@ impl<'a> ListenerRenderer<'a> {
                     .and_then(|it| jwt::failure::local_reply(&it.jwt_providers));
                 filters.push(http::filter(
                     settings,
+                    chain.port.is_some(),
                     stat_prefix,
                     rbac,
                     reply,
@@ -241,6 +251,7 @@ impl<'a> ListenerRenderer<'a> {
             None => Err(format!("there is no leaf certificate for {identity}")),
         };
         let Some(settings) = &chain.tls else { return Ok(None) };
+        let protocols = tls::accepted_protocols(protocol, chain.port.as_deref());
         Ok(Some(match settings {
             DownstreamTls::Mutual { identity, peers } => {
                 let certificate = leaf(identity)?;
@@ -260,19 +271,19 @@ impl<'a> ListenerRenderer<'a> {
                     vec![certificate],
                     Some(&callers),
                     plan.tls.incoming.as_ref(),
-                    protocol,
+                    protocols,
                 )
             }
             DownstreamTls::Server { identity, parameters } => {
-                tls::downstream(vec![leaf(identity)?], None, Some(parameters), protocol)
+                tls::downstream(vec![leaf(identity)?], None, Some(parameters), protocols)
             }
             DownstreamTls::Sds { cluster, resource, parameters } => {
                 let certificate = tls::operator_secret(cluster, resource);
-                tls::downstream(vec![certificate], None, Some(parameters), protocol)
+                tls::downstream(vec![certificate], None, Some(parameters), protocols)
             }
             DownstreamTls::Certificates { certificates, parameters } => {
                 let certificates = gateway_certificate::add_all(certificates, self.output)?;
-                tls::downstream(certificates, None, Some(parameters), protocol)
+                tls::downstream(certificates, None, Some(parameters), protocols)
             }
         }))
     }

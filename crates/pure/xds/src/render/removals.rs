@@ -25,8 +25,8 @@ use serde_json::Map;
 
 use crate::proto::{Metadata, json_struct};
 
-/// The mark of each filter chain, by listener and condition.
-type Marks = BTreeMap<(Str, ChainMatch), Option<u64>>;
+/// The mark of each filter chain, by listener, condition and named port.
+type Marks = BTreeMap<(Str, ChainMatch, Option<Str>), Option<u64>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
@@ -70,7 +70,7 @@ impl Removals {
         callers: &[HostId],
         metadata: &mut Option<Metadata>,
     ) {
-        let key = (listener.clone(), chain.matching.clone());
+        let key = (listener.clone(), chain.matching.clone(), chain.port.clone());
         let previous = self.marks.get(&key).copied();
         let mut mark = previous.flatten();
         if previous.is_none() || !self.new_hosts.is_empty() {

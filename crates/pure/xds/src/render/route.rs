@@ -13,6 +13,7 @@ use model::{
 };
 
 use super::{
+    caller_header,
     format::{Variables, is_token},
     matcher,
     output::Output,
@@ -71,8 +72,11 @@ fn with_variables(http: &Http, allowed: Variables, output: &mut Output) -> Resou
         RouteRenderer { name, jwt_providers, allowed, used: Variables::None, output };
     let mut seen = BTreeSet::new();
     let hosts = http.virtual_hosts.iter().filter_map(|host| renderer.virtual_host(host, &mut seen));
-    let message =
-        proto::RouteConfiguration { name: name.to_string(), virtual_hosts: hosts.collect() };
+    let message = proto::RouteConfiguration {
+        name: name.to_string(),
+        virtual_hosts: hosts.collect(),
+        request_headers_to_remove: caller_header::removed_names(http),
+    };
     let resource = Resource::new(name.clone(), &message, Vec::new());
     let fewer = match renderer.used {
         Variables::All => Variables::Established,

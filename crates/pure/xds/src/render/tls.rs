@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use mesh::plan::{Plan, Protocol, UpstreamTls};
-use model::config_entry::MeshDirectionalTls;
+use mesh::plan::{Cluster, Discovery, Plan, Protocol, UpstreamTls};
+use model::{
+    config_entry::MeshDirectionalTls,
+    mesh::port::{ALPN_PREFIX, protocol_name},
+};
 
 use super::{matcher, secrets::Secrets};
 use crate::proto::{
@@ -39,12 +42,20 @@ const CIPHER_SUITES: [(&str, &str); 14] = [
     ("TLS_RSA_WITH_AES_256_GCM_SHA384", "AES256-GCM-SHA384"),
 ];
 
-/// Returns the socket of a cluster, or the reason that it cannot be secured.
+/// Returns the socket of a cluster with TLS, or the reason that it cannot be secured.
 pub(super) fn upstream(
-    tls: &UpstreamTls,
+    cluster: &Cluster,
     plan: &Plan,
     secrets: &Secrets,
-) -> Result<TransportSocket, &'static str> {
+) -> Result<Option<TransportSocket>, &'static str> {
+    // An unavailable cluster has no TLS, and a reason of its own.
+    let is_unavailable =
+        matches!(&cluster.discovery, Discovery::Static(it) if it.endpoints.is_empty());
+    let is_mutual = matches!(cluster.tls, Some(UpstreamTls::Mutual { .. }));
+    if cluster.port.is_some() && !is_mutual && !is_unavailable {
+        return Err("only mutual TLS can select its named port");
+    }
+    let Some(tls) = &cluster.tls else { return Ok(None) };
     let (context, sni) = match tls {
         UpstreamTls::Mutual { identity, peer, sni, spiffe_ids } => {
             let leaf = secrets.leaf(identity).ok_or("the proxy has no leaf certificate")?;
@@ -60,7 +71,11 @@ pub(super) fn upstream(
                 }),
                 validation_context_sds_secret_config: Some(secret(roots)),
             };
+            // Envoy offers the cluster's HTTP version only if this list is empty.
+            let offered =
+                cluster.port.as_ref().map(|it| vec![protocol_name(it), ALPN_PREFIX.into()]);
             let context = CommonTlsContext {
+                alpn_protocols: offered.unwrap_or_default(),
                 tls_params: Some(client_parameters(plan.tls.outgoing.as_ref())),
                 tls_certificate_sds_secret_configs: vec![secret(leaf)],
                 combined_validation_context: Some(validation),
@@ -76,7 +91,8 @@ pub(super) fn upstream(
         return Err("its TLS server name has a NUL or more than 255 bytes");
     }
     let context = UpstreamTlsContext { common_tls_context: Some(context), sni: sni.to_string() };
-    Ok(socket(Any::pack("envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext", &context)))
+    let type_name = "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
+    Ok(Some(socket(Any::pack(type_name, &context))))
 }
 
 fn files(ca: &str, cert: &str, key: &str, sni: &str) -> Result<CommonTlsContext, &'static str> {
@@ -102,19 +118,25 @@ fn files(ca: &str, cert: &str, key: &str, sni: &str) -> Result<CommonTlsContext,
     })
 }
 
+/// Returns the ALPN protocols that a filter chain selects from. The built-in proxy sends nothing to
+/// a named port unless the handshake has selected it.
+pub(super) fn accepted_protocols(protocol: Protocol, port: Option<&str>) -> Vec<String> {
+    match (port, protocol) {
+        (Some(port), _) => vec![protocol_name(port)],
+        (None, Protocol::Tcp) => Vec::new(),
+        (None, Protocol::Http) => vec!["http/1.1".into()],
+        (None, Protocol::Http2 | Protocol::Grpc) => vec!["h2".into(), "http/1.1".into()],
+    }
+}
+
 /// Returns the socket of a filter chain. With the secret `callers`, it requires a client
 /// certificate.
 pub(super) fn downstream(
     certificates: Vec<SdsSecretConfig>,
     callers: Option<&str>,
     settings: Option<&MeshDirectionalTls>,
-    protocol: Protocol,
+    alpn_protocols: Vec<String>,
 ) -> TransportSocket {
-    let alpn_protocols = match protocol {
-        Protocol::Tcp => Vec::new(),
-        Protocol::Http => vec!["http/1.1".into()],
-        Protocol::Http2 | Protocol::Grpc => vec!["h2".into(), "http/1.1".into()],
-    };
     let context = DownstreamTlsContext {
         common_tls_context: Some(CommonTlsContext {
             tls_params: settings.map(parameters),

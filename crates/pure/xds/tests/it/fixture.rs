@@ -105,6 +105,7 @@ pub(crate) fn plan() -> Plan {
         max_rate: None,
         required_names: Vec::new(),
         forwarding: Forwarding::Tcp { cluster: "db".into(), idle_timeout: None },
+        port: None,
     };
     let listener = Listener {
         name: LISTENER.into(),

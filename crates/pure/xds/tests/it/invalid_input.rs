@@ -181,7 +181,10 @@ fn invalid_and_repeated_server_names_are_omitted() {
     chain(&mut plan).matching = ChainMatch::ServerNames(["a*b", "A", "a"].map(Into::into).into());
     let renderer = render(&plan);
     let listener: proto::Listener = decode(&renderer, ResourceType::Listener, LISTENER);
-    assert_eq!(listener.filter_chains.len(), 1);
+    let conditions = listener.filter_chains.into_iter().filter_map(|it| it.filter_chain_match);
+    let describe =
+        |it: proto::FilterChainMatch| [it.server_names, it.application_protocols].concat();
+    assert_eq!(conditions.map(describe).collect::<Vec<_>>(), [&["a"][..], &["a", "consul~"]]);
     assert_warns(&renderer, "a*b");
 }
 

@@ -6,6 +6,7 @@ mod invalid_input;
 mod names;
 mod older;
 mod open_calls;
+mod ports;
 mod rbac;
 mod removals;
 mod revocations;

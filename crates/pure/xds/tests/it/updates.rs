@@ -54,7 +54,8 @@ fn new_server_name_keeps_the_other_filter_chains() {
     let mut plan = plan();
     let before = chains(&["b", "c"], &mut plan);
     let after = chains(&["a", "b", "c"], &mut plan);
-    assert_eq!(before, after[1..]);
+    // Each name also has the chain that closes calls for an unknown port.
+    assert_eq!(before, after[2..]);
 }
 
 /// Covers mesh/M-22.
@@ -173,7 +174,8 @@ fn closed_chain_keeps_its_condition_and_drops_its_intentions() {
     chain(&mut plan).forwarding = Forwarding::Closed { reason: "JWT".into() };
     let renderer = render(&plan);
     let listener: proto::Listener = decode(&renderer, ResourceType::Listener, LISTENER);
-    let [closed] = &listener.filter_chains[..] else { panic!("{listener:?}") };
+    let [closed, unknown_port] = &listener.filter_chains[..] else { panic!("{listener:?}") };
+    assert!(unknown_port.filters.is_empty());
     assert_eq!(closed.filter_chain_match.as_ref().unwrap().server_names, ["api"]);
     assert!(
         closed.filters.is_empty() && renderer.resources().of(ResourceType::Extension).is_empty()

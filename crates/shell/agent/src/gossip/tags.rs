@@ -23,6 +23,7 @@ pub(super) fn build(config: &AgentConfig, node_id: &str) -> Tags {
         (tag::PARTITION, text(&config.node.partition).filter(|name| name != DEFAULT)),
         (tag::FETCHES_KEYS, flag(config.agent_ca.is_some())),
         (tag::TERMS, flag(!config.server)),
+        (tag::CALLER_HEADER, text("1")),
         ("segment", text("")),
         ("vsn", text("2")),
         ("vsn_min", text("2")),

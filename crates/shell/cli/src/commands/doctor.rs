@@ -258,7 +258,8 @@ pub(super) fn fit(all: &[Finding], budget: usize) -> Vec<String> {
 
 fn call_row(call: &FailingCall) -> [String; 4] {
     let name = |end: &Option<String>| end.clone().unwrap_or_else(|| "-".to_owned());
-    [name(&call.source), name(&call.destination), call.status.to_string(), call.summary.clone()]
+    let destination = troubleshoot::ports::label(name(&call.destination), call.port.as_deref());
+    [name(&call.source), destination, call.status.to_string(), call.summary.clone()]
 }
 
 fn row(server: &ServerSummary) -> [String; 6] {

@@ -3,10 +3,10 @@
 
 use mesh::{
     Sidecar,
-    planner::{PlanError, ProxyRef},
+    planner::{PlanError, Protections, ProxyRef},
     released::ReleasedPlanQuery,
 };
-use model::Tenancy;
+use model::{Tenancy, agent::ScopedId};
 
 use super::ca::require_connect;
 use crate::{
@@ -40,7 +40,8 @@ pub(super) fn inline_proxy(call: &Call) -> Result<ProxyRef, HttpError> {
 
 async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
     require_connect(call)?;
-    let query = ReleasedPlanQuery(call.api.agent().proxy_configs().plan_query(proxy));
+    let configs = call.api.agent().proxy_configs();
+    let query = ReleasedPlanQuery(configs.plan_query(proxy));
     let ReadResult { result, meta } = call.read(&query).await?;
     let plan = result.value();
     if let Err(PlanError::Denied(access)) = plan {
@@ -49,5 +50,13 @@ async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
         return Err(HttpError::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }
     let plan = plan.as_ref().map_err(|reason| HttpError::not_found(reason.to_string()))?;
-    Ok(call.json(plan)?.with_meta(&meta))
+    let protections = match &query.0.proxy {
+        ProxyRef::Registered { tenancy, id, .. } => {
+            configs.protections(&ScopedId::new(&tenancy.namespace, id))
+        }
+        ProxyRef::Inline(_) | ProxyRef::Local(_) => Protections::default(),
+    };
+    let mut plan = plan.clone();
+    plan.enforce(&protections);
+    Ok(call.json(&plan)?.with_meta(&meta))
 }

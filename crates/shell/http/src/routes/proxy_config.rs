@@ -20,6 +20,7 @@ use model::{
         Permission, Resource,
     },
     agent::{AgentService, ScopedId},
+    member::{MemberStatus, tag},
     mesh::proxy_status::ProxyStatus,
     tenancy::ALL_NAMESPACES,
 };
@@ -200,10 +201,21 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     let version = call.params.get("version").chars().take(MAX_VERSION_CHARS);
     let version: String = version.filter(char::is_ascii_graphic).collect();
     let software = format!("{} {version}", ProxyStatus::BUILT_IN).trim_end().to_owned();
+    // For a proxy without a registration, only the servers read `caller_header`. Beside an older
+    // server, the proxy must check `proxy-defaults` itself.
+    let applies_header = !matches!(source, ProxySource::Other(_))
+        || agent.pool().members().values().all(|member| {
+            member.status == MemberStatus::Left
+                || member.server_address().is_none()
+                || member.tag(tag::CALLER_HEADER).is_some()
+        });
     let mut watch =
         agent.proxy_configs().watch(call.caller.clone(), source, Implementation::BuiltIn, software);
     if let Some(key) = call.number_param("stream")?.filter(|_| can_acknowledge(call)) {
         watch.expect_acknowledgements(key);
+    }
+    if call.params.get("ports") != "1" {
+        watch.assume_no_named_ports();
     }
     if call.params.get("resumed") == "1" {
         watch.resume();
@@ -242,10 +254,11 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
         Some((Ok::<_, Infallible>(Frame::data(Bytes::from(line.ok()?))), rest))
     });
     let reply = Reply::stream(StreamBody::new(lines).boxed_unsync());
-    Ok(reply
+    let reply = reply
         .with_header("content-type", "application/x-ndjson")
         .with_header(Message::RELOAD_HEADER, "1")
-        .with_header("cache-control", "no-store"))
+        .with_header("cache-control", "no-store");
+    Ok(if applies_header { reply.with_header(Message::PORTS_HEADER, "1") } else { reply })
 }
 
 impl ConfigStream {

@@ -58,6 +58,13 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
             "node has no effect with dns; send the request to the agent that the source asks",
         ));
     }
+    let port = troubleshoot::ports::parse(call.params.get("port"));
+    let port = port.map_err(|error| HttpError::bad_request(error.to_string()))?;
+    if uses_dns && port.is_some() {
+        return Err(HttpError::bad_request(
+            "port has no effect with dns; it selects a port of a call through the mesh",
+        ));
+    }
     let path = call.params.value("path").map(str::parse::<RequestPath>).transpose();
     let path = path.map_err(|error| HttpError::bad_request(error.to_string()))?;
     if path.is_some() && call.method != Method::PUT {
@@ -73,6 +80,7 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
         source,
         source_peer: source_peer.into(),
         destination,
+        port,
         node: node.into(),
         uses_dns,
         path,

@@ -19,7 +19,7 @@ pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
         PageKind::Call(_) => (&["agent/troubleshoot/call", "catalog/services"], ""),
         PageKind::Changes => (&["operator/changes"], ""),
         PageKind::Settings => (&[], ""),
-        PageKind::Peers => (&["peerings"], ""),
+        PageKind::Peers | PageKind::Group { .. } => (&["peerings"], ""),
         PageKind::Peer { name, .. } => (&["peering/"], name),
         PageKind::Exports { .. } => (&["config/exported-services"], ""),
         PageKind::Services => (&["internal/ui/services"], ""),

@@ -15,7 +15,7 @@ use server::Identity;
 use tokio::time::{Instant, sleep_until};
 use ui::{
     Page, Shell, UserIdentity, heartbeat_event,
-    page::{MeshPage, PageKind},
+    page::{MeshPage, PageKind, Tab},
 };
 
 use super::{UiRequest, page, visitor::UiCaller};
@@ -170,8 +170,13 @@ impl Subscription {
         };
         let events = changed.into_iter().map(ui::Part::to_event).collect();
         self.last_sent = Some((view, identity));
-        // Slow down the Topology page, because each update evaluates every call of the cluster.
-        let is_costly = self.page.topic == PageKind::Mesh(MeshPage::Topology);
+        // Slow down the pages whose every update evaluates all calls of the cluster.
+        let is_costly = matches!(
+            self.page.topic,
+            PageKind::Mesh(MeshPage::Topology)
+                | PageKind::Peer { tab: Tab::Overview, .. }
+                | PageKind::Group { .. }
+        );
         let now = Instant::now();
         let pause = if is_costly { (now - started_at) * PAUSE_FACTOR } else { Duration::ZERO };
         self.next_update = now + pause.clamp(MIN_UPDATE_INTERVAL, MAX_UPDATE_INTERVAL);

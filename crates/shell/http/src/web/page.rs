@@ -160,6 +160,11 @@ fn page_error(topic: &PageKind, error: RpcError) -> HttpError {
         {
             HttpError::internal(NOT_RECORDING)
         }
+        (PageKind::Group { .. }, RpcError::InvalidRequest(text))
+            if text.contains(UNDECODABLE_REQUEST) =>
+        {
+            HttpError::internal("the server's release has no page for peer groups; upgrade it")
+        }
         (_, error) => error.into(),
     }
 }
@@ -181,10 +186,12 @@ fn html_reply(body: impl Into<Bytes>) -> Reply {
 }
 
 #[test]
-fn changes_page_names_the_release_that_an_older_server_lacks() {
+fn newer_pages_name_what_an_older_server_lacks() {
     let undecodable = || RpcError::InvalidRequest(format!("{UNDECODABLE_REQUEST}: variant"));
     assert_eq!(page_error(&PageKind::Changes, undecodable()).text, NOT_RECORDING);
     assert_ne!(page_error(&PageKind::Changes, RpcError::NoLeader).text, NOT_RECORDING);
+    let group = PageKind::Group { name: "shops".into(), lists_members: false };
+    assert!(page_error(&group, undecodable()).text.ends_with("upgrade it"));
     let search = PageKind::Search { includes_keys: false };
     assert_ne!(page_error(&search, undecodable()).text, NOT_RECORDING);
 }

@@ -151,7 +151,13 @@ fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, Htt
         source,
         Target::new(&draft.peer, destination, &ServiceName::from(&draft.destination)),
     );
-    Ok(CallRequest { source_peer: PeerName::of(&draft.source_peer).folded().into(), ..request })
+    let port = troubleshoot::ports::parse(&draft.port);
+    let port = port.map_err(|error| HttpError::bad_request(error.to_string()))?;
+    Ok(CallRequest {
+        source_peer: PeerName::of(&draft.source_peer).folded().into(),
+        port,
+        ..request
+    })
 }
 
 #[cfg(test)]
@@ -168,6 +174,10 @@ mod tests {
     fn destination_defaults_to_the_tenancy_of_the_page() {
         let local = request("source=web&destination=api").unwrap();
         assert_eq!(local.destination.service.tenancy, local.source.tenancy);
+        assert_eq!(
+            request("source=web&destination=api&port=gRPC").unwrap().port,
+            Some("grpc".into())
+        );
         let query = "source=web&destination=api&destination-peer=East&destination-ns=shop";
         let Target { peer, service } = request(query).unwrap().destination;
         let Tenancy { partition, namespace } = service.tenancy;
@@ -178,6 +188,7 @@ mod tests {
     fn rejects_calls_that_cannot_be_traced() {
         for query in [
             "source=*&destination=api",
+            "source=web&destination=api&port=a.b",
             "source=web&source-peer=west&destination=api&destination-peer=east",
             "source=web&destination=api&destination-ns=*",
             "source=web&destination=peer:east/api",

@@ -7,8 +7,8 @@ use std::{
 
 use failures::Failure;
 use mesh::{
-    plan::{Endpoints, EndpointsQuery, Identity, Leaf, RemovedHosts, StreamError},
-    planner::{PlanError, PlanQuery},
+    plan::{Endpoints, EndpointsQuery, Identity, Leaf, RemovedHosts, StreamError, UpstreamError},
+    planner::{PlanError, PlanQuery, Protections, ProxyRef},
 };
 use model::Str;
 use server::{ClusterClient, Consistency, ReadOptions, RpcError, RpcQuery};
@@ -37,7 +37,7 @@ const DENIED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// streams of the connection to its server. Further queries are polled.
 const MAX_CLIENT_WATCHES: usize = 32_768;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval at which servers that know no removals are asked again.
+/// Interval at which servers that know no removals or named ports are asked again.
 const UPGRADE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -81,10 +81,18 @@ impl Sources {
     }
 
     async fn plan(&self, feed: &Feed, query: &PlanQuery) {
+        // A server of 0.6.0 builds a plan without these, and does not say so.
+        let protections = match &query.proxy {
+            ProxyRef::Local(proxy) => Protections::of_registration(&proxy.service),
+            ProxyRef::Registered { .. } | ProxyRef::Inline(_) => Protections::default(),
+        };
         let mut cursor = Cursor::new();
         loop {
             let result = match cursor.read(&self.cluster, feed, query).await {
-                Ok(Ok(plan)) => Some(Ok(Arc::new(plan))),
+                Ok(Ok(mut plan)) => {
+                    protections.enforce(&mut plan, "upgrade the servers");
+                    Some(Ok(Arc::new(plan)))
+                }
                 Ok(Err(PlanError::CaNotInitialized)) => None,
                 Ok(Err(PlanError::Denied(access))) => {
                     // A client agent's copy of the token may still allow what the server denied.
@@ -117,8 +125,18 @@ impl Sources {
         let mut permit = None;
         loop {
             let read: Result<Endpoints, _> = cursor.read(&self.cluster, feed, query).await;
-            if let Ok(endpoints) = read {
-                feed.publish(Value::Endpoints(Arc::new(endpoints)));
+            match read {
+                Ok(endpoints) => _ = feed.publish(Value::Endpoints(Arc::new(endpoints))),
+                // While servers are upgraded, an older one may get a query of a newer one's plan.
+                // Without a value, the whole plan would be held back.
+                Err(error) if is_from_older_server(feed, &error) => {
+                    let none = Endpoints::unavailable(UpstreamError::UnknownPort);
+                    feed.publish(Value::Endpoints(Arc::new(none)));
+                    feed.set_failing(false);
+                    cursor = Cursor::new();
+                    sleep(UPGRADE_INTERVAL).await;
+                }
+                Err(_) => {}
             }
             permit = permit.or_else(|| self.watch_permits.try_acquire().ok());
             if permit.is_some() {
@@ -257,9 +275,13 @@ impl Cursor {
     }
 }
 
-/// Returns `true` if a server cannot decode the query for removed hosts, which is always valid.
+/// Returns `true` if a server cannot decode a query that is always valid.
 fn is_from_older_server(feed: &Feed, error: &RpcError) -> bool {
-    matches!((feed.topic(), error), (Topic::RemovedHosts(_), RpcError::InvalidRequest(_)))
+    matches!(error, RpcError::InvalidRequest(_))
+        && matches!(
+            feed.topic(),
+            Topic::RemovedHosts(_) | Topic::Endpoints(EndpointsQuery::NamedPort { .. })
+        )
 }
 
 /// Logs the first failure of a series. Outages and rejected tokens affect all of a proxy's feeds

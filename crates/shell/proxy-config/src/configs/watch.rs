@@ -6,10 +6,11 @@ use config::AgentConfig;
 use failures::Failure;
 use mesh::{
     plan::{StreamError, Update},
-    planner::{Implementation, PlanQuery, ProxyRef},
+    planner::{Implementation, PlanQuery, Protections, ProxyRef},
 };
 use model::{
     Caller, Str,
+    agent::ScopedId,
     mesh::proxy_status::{ConfigState, ReportGap},
 };
 use server::{Identity, ReadOptions, RpcError};
@@ -38,6 +39,7 @@ pub struct ConfigWatch {
     source: ProxySource,
     implementation: Implementation,
     envoy_version: Option<Str>,
+    supports_named_ports: bool,
     assembly: Assembly,
     /// Set if the query must be derived again from the registration and the agent's settings.
     is_query_outdated: bool,
@@ -86,6 +88,7 @@ impl ProxyConfigs {
             source,
             implementation,
             envoy_version,
+            supports_named_ports: true,
             assembly,
             is_query_outdated: true,
             registration: None,
@@ -97,6 +100,12 @@ impl ProxyConfigs {
             is_slow: false,
             is_authorized: false,
         }
+    }
+
+    /// Returns the settings of a local sidecar that a server of 0.6.0 would ignore.
+    pub fn protections(&self, id: &ScopedId) -> Protections {
+        let found = self.shared.local.watch_proxy(id);
+        found.map(|it| Protections::of_registration(&it.service)).unwrap_or_default()
     }
 
     /// Returns an error if the servers do not know the token. A deregistered proxy has no plan
@@ -192,6 +201,12 @@ impl ConfigWatch {
     /// then omit those that the CA has yet to sign. Call it before [`Self::next`].
     pub const fn resume(&mut self) {
         self.assembly.is_resumed = true;
+    }
+
+    /// States that the proxy would ignore named ports and `caller_header`, so that the listeners
+    /// with them are closed. Call it before [`Self::next`].
+    pub const fn assume_no_named_ports(&mut self) {
+        self.supports_named_ports = false;
     }
 
     /// States that a reload has replaced the stream's process, which then affects neither the
@@ -330,6 +345,7 @@ impl ConfigWatch {
         Ok(PlanQuery {
             implementation: self.implementation,
             envoy_version: self.envoy_version.clone(),
+            supports_named_ports: self.supports_named_ports,
             ..self.configs.plan_query(proxy)
         })
     }

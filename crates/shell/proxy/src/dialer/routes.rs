@@ -34,8 +34,10 @@ impl Routes {
             (Transport::ForwardProxy, ApplicationAddress::Tcp(to)) => {
                 // Only imported services take a tunnel. The peering stream must not depend on one,
                 // because it delivers the roots that tunnels need.
-                if let Discovery::Query(EndpointsQuery::Connect { scope, .. }) =
-                    &target.config().discovery
+                if let Discovery::Query(
+                    EndpointsQuery::Connect { scope, .. }
+                    | EndpointsQuery::NamedPort { scope, through_gateways: false, .. },
+                ) = &target.config().discovery
                     && let Some(hub) = self.hubs.by_name(&scope.peer)
                     && let Some(stream) = hub.open_forward_stream(to, limit).await?
                 {

@@ -1,11 +1,14 @@
-//! The client of an HTTP connection: its authorization, and its `x-forwarded-client-cert` element.
+//! The client of an HTTP connection: its authorization, and the headers that identify it.
 
 use std::{net::IpAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderValue, header::USER_AGENT, request::Parts};
 use mesh::{
-    plan::{ClientCertHeader, HOST_WAS_REMOVED},
-    request::{Access, Authorizer, FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri},
+    plan::{CallerHeader, ClientCertHeader, HOST_WAS_REMOVED},
+    request::{
+        Access, Authorizer, FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri,
+        replace_caller_header,
+    },
     traffic::PROBE_USER_AGENT,
 };
 use model::mesh::traffic::Reason;
@@ -37,6 +40,8 @@ struct CachedAccess {
     /// `None` if the chain does not identify its callers.
     access: Option<Access>,
     flow: Option<Arc<FlowStats>>,
+    /// The value of `X-Consul-Caller`, if the chain sets it and the caller is unambiguous.
+    name: Option<HeaderValue>,
     /// For a mesh gateway, the header values that `access` was derived from.
     forwarded: Option<Vec<Box<[u8]>>>,
 }
@@ -84,6 +89,12 @@ impl Client {
             return None;
         }
         self.caller(chain, headers).flow.clone()
+    }
+
+    /// Replaces `X-Consul-Caller`. `headers` must be those that [`Self::authorize`] gets.
+    pub(super) fn identify(&self, chain: &Arc<Chain>, headers: &mut HeaderMap) {
+        let name = self.caller(chain, headers).name.clone();
+        replace_caller_header(headers, name);
     }
 
     /// Decides a normalized request. A denial is described for the log.
@@ -163,8 +174,12 @@ fn forwarded_values(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
 impl CachedAccess {
     fn new(chain: &Arc<Chain>, Client { uri, counters, .. }: &Client, headers: &HeaderMap) -> Self {
         let is_gateway = authorizer(chain).is_some_and(|it| it.is_local_gateway(uri));
-        let flow = chain.flow_of(uri, is_gateway.then(|| forwarded_uri(headers)).flatten());
+        let forwarded = is_gateway.then(|| forwarded_uri(headers)).flatten();
+        let flow = chain.flow_of(uri, forwarded);
+        let naming = chain.http.as_ref().filter(|rules| rules.caller_header == CallerHeader::Set);
         Self {
+            name: naming
+                .and_then(|it| it.authorizer.as_ref()?.caller_name(forwarded.unwrap_or(uri))),
             chain: Arc::clone(chain),
             access: authorizer(chain)
                 .map(|it| if is_gateway { it.forwarded_access(headers) } else { it.access(uri) }),

@@ -188,6 +188,10 @@ impl Session {
             // Box this future, so that it does not enlarge the future of requests that need no JWT.
             key_failure = Box::pin(verifier.verify(head)).await;
         }
+        // Intentions and routes see the true caller too.
+        if !rules.caller_header.is_ignored() {
+            self.client.identify(chain, &mut head.headers);
+        }
         let decision = self.client.check_host().and_then(|()| self.client.authorize(chain, head));
         decision.map_err(|(reason, denial)| {
             chain.stats.count_denial();
@@ -234,7 +238,8 @@ impl Session {
         let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
         let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
         let backlogs = (head.version == Version::HTTP_2).then_some(&*self.backlogs);
-        let body = BodySource::new(ReceivedBody::new(body, backlogs), capacity, progress);
+        let body = ReceivedBody::new(body, backlogs);
+        let body = BodySource::new(body, capacity, progress, rules.caller_header);
         body.count_into(call.record.received(), call.usage.as_ref());
         if take_expectation(head) && upgrade.is_none() {
             body.hold(route.idle_timeout);
@@ -293,11 +298,16 @@ impl Session {
 
         // The tunnel starts after hyper has sent this response and released the connection.
         let upstream = hyper::upgrade::on(&mut response);
-        let idle_timeout = route.idle_timeout;
-        let is_verbatim = verbatim_target.is_some();
-        let usage = call.usage.take();
-        let tunnel =
-            Tunnel { downstream, upstream, head: *head, is_verbatim, idle_timeout, lease, usage };
+        let tunnel = Tunnel {
+            downstream,
+            upstream,
+            head: *head,
+            is_verbatim: verbatim_target.is_some(),
+            caller_header: rules.caller_header,
+            idle_timeout: route.idle_timeout,
+            lease,
+            usage: call.usage.take(),
+        };
         *self.tunnel.lock() = Some(Box::new(tunnel));
         Ok(response.map(|_| Either::Right(Full::default())))
     }

@@ -16,7 +16,10 @@ use http::{
     header::{CONNECTION, EXPECT},
 };
 use hyper::body::{Body, Frame};
-use mesh::{plan::UpstreamTls, request::FORWARDED_CLIENT_CERT};
+use mesh::{
+    plan::{CallerHeader, UpstreamTls},
+    request::{FORWARDED_CLIENT_CERT, remove_caller_header},
+};
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
@@ -48,6 +51,7 @@ struct Recording {
     incoming: ReceivedBody,
     chunks: Vec<Bytes>,
     trailers: Option<HeaderMap>,
+    caller_header: CallerHeader,
     /// Bytes that may still be recorded. `None` once the body cannot be sent again.
     capacity: Option<usize>,
     has_ended: bool,
@@ -97,6 +101,7 @@ impl BodySource {
         incoming: ReceivedBody,
         capacity: usize,
         progress: Option<Arc<Progress>>,
+        caller_header: CallerHeader,
     ) -> Self {
         if incoming.is_end_stream() {
             if let Some(progress) = progress {
@@ -108,6 +113,7 @@ impl BodySource {
             incoming,
             chunks: Vec::new(),
             trailers: None,
+            caller_header,
             capacity: Some(capacity),
             has_ended: false,
             has_failed: false,
@@ -265,6 +271,9 @@ impl Recording {
                 // identity.
                 if let Some(trailers) = &mut self.trailers {
                     trailers.remove(FORWARDED_CLIENT_CERT);
+                    if !self.caller_header.is_ignored() {
+                        remove_caller_header(trailers);
+                    }
                 }
                 None
             }

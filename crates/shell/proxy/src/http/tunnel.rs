@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::{rt::TokioIo, server::conn::auto};
+use mesh::plan::CallerHeader;
 use tokio::io::AsyncWriteExt;
 
 use super::{
@@ -24,6 +25,9 @@ pub(super) struct Tunnel {
     /// Set if the target was forwarded verbatim. `head` then lacks it and cannot be authorized
     /// again, so any new rule about requests ends the tunnel.
     pub(super) is_verbatim: bool,
+    /// The setting when the request was forwarded. If the caller could choose the header then, the
+    /// tunnel ends once the application may trust it.
+    pub(super) caller_header: CallerHeader,
     pub(super) idle_timeout: Option<Duration>,
     pub(super) lease: Lease,
     pub(super) usage: Option<Arc<Usage>>,
@@ -36,8 +40,16 @@ impl Tunnel {
         mut handle: ChainHandle,
         connections: &ConnectionContext,
     ) {
-        let Self { downstream, upstream, head, is_verbatim, idle_timeout, lease: _lease, usage } =
-            self;
+        let Self {
+            downstream,
+            upstream,
+            head,
+            is_verbatim,
+            caller_header,
+            idle_timeout,
+            lease: _lease,
+            usage,
+        } = self;
         let Some((mut downstream, mut upstream)) = Box::pin(streams(downstream, upstream)).await
         else {
             return;
@@ -46,7 +58,8 @@ impl Tunnel {
             loop {
                 if let Some(chain) = handle.configured()
                     && (client.authorize(&chain, &head).is_err()
-                        || is_verbatim && !may_relay(&chain, &client.uri))
+                        || is_verbatim && !may_relay(&chain, &client.uri)
+                        || caller_header.is_ignored() && chain.guards_caller_header())
                 {
                     return client.report_revocation(&chain, connections);
                 }

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use crate::chain::ChainKey;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+use crate::{chain::ChainKey, client_hello::UNKNOWN_PORT_RESPONSE};
 
 pub(super) enum SetupFailure {
     /// The client disconnected before the handshake completed, as TCP health checks do.
@@ -30,6 +32,23 @@ impl From<io::Error> for SetupFailure {
     }
 }
 
+/// Tells a client that the service lacks the `port` that it has selected.
+pub(super) async fn reject_port(
+    client: &mut (impl AsyncWrite + Unpin),
+    port: &str,
+) -> SetupFailure {
+    if client.write_all(UNKNOWN_PORT_RESPONSE).await.is_ok() {
+        let _ = client.shutdown().await;
+    }
+    SetupFailure::Unmatched(match port {
+        "" => "the caller selected a port without a valid name".to_owned(),
+        _ => format!(
+            "the service does not offer the port {port:?}: correct the caller's upstream, or list \
+             the port at all of the service's sidecars"
+        ),
+    })
+}
+
 pub(super) fn unmatched_failure(key: &ChainKey, has_read_hello: bool) -> SetupFailure {
     let reason = match &key.server_name {
         Some(name) if name.starts_with("server.") && name.rsplit('.').nth(2) == Some("peering") => {
@@ -54,7 +73,8 @@ mod tests {
     #[test]
     fn missing_route_to_servers_is_not_reported_as_a_missing_export() {
         let failure = |name: &str| {
-            unmatched_failure(&ChainKey { server_name: Some(name.into()), source: None }, true)
+            let key = ChainKey { server_name: Some(name.into()), ..ChainKey::default() };
+            unmatched_failure(&key, true)
         };
         assert!(matches!(
             failure("server.east.peering.x.consul"),

@@ -25,7 +25,8 @@ pub(super) fn authorize_by_plan(chain: &Chain, uri: &str) -> Option<Decision> {
     Some(mesh::authorize(&authorization.rules, uri, &chain.trust, authorization.default))
 }
 
-/// Waits until the intentions in the plan no longer allow the client `uri`.
+/// Waits until the intentions in the plan no longer allow the client `uri`, or its bytes may no
+/// longer be relayed unparsed.
 ///
 /// The `Authority` may have allowed the client because of an intention that has not reached the
 /// plan yet. An initial denial by the plan therefore counts as a revocation only if it persists for
@@ -33,7 +34,7 @@ pub(super) fn authorize_by_plan(chain: &Chain, uri: &str) -> Option<Decision> {
 pub(super) async fn wait_for_revocation(uri: &str, server_name: &str, mut handle: ChainHandle) {
     let deadline = Instant::now() + MAX_PLAN_LAG;
     let mut was_allowed = false;
-    while let Some(chain) = handle.configured() {
+    while let Some(chain) = handle.configured().filter(|it| !it.guards_caller_header()) {
         let is_allowed = !chain.denies_name(uri, server_name)
             && authorize_by_plan(&chain, uri).is_none_or(|decision| decision.allowed);
         drop(chain);

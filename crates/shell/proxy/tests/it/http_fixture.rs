@@ -108,6 +108,7 @@ impl HttpProxy {
             max_rate: None,
             required_names: Vec::new(),
             forwarding: Forwarding::Http(Box::new(http)),
+            port: None,
         };
         let listener = Listener {
             name: "db".into(),

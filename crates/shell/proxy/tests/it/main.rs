@@ -2,6 +2,7 @@
 
 mod access_log;
 mod backend;
+mod caller_header;
 mod calls;
 mod changes;
 mod cluster;
@@ -15,6 +16,7 @@ mod http2;
 mod http_fixture;
 mod http_opaque;
 mod http_tolerance;
+mod ports;
 mod reload;
 mod removals;
 mod sidecar;

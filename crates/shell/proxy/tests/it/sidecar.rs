@@ -203,6 +203,7 @@ pub(crate) fn tcp_chain(cluster: &str) -> FilterChain {
         max_rate: None,
         required_names: Vec::new(),
         forwarding: Forwarding::Tcp { cluster: cluster.into(), idle_timeout: None },
+        port: None,
     }
 }
 

@@ -36,6 +36,13 @@ const HOST: HostId = HostId(0xa2);
 /// Server names that the hub knows, and does not export to the site.
 const FORBIDDEN: [&str; 3] = ["for-another-peer", "db", "p1.tunnel.hub.consul"];
 
+fn hub_endpoints() -> Arc<Endpoints> {
+    let address = HUB_HOST.into();
+    let endpoint =
+        Endpoint { address, port: 443, weight: 1, health: Health::Healthy, locality: None };
+    Arc::new(Endpoints::new([endpoint].into_iter().collect(), None))
+}
+
 /// A pair whose hub exports the application as `api`.
 struct TwoWay {
     pair: Pair,
@@ -85,11 +92,7 @@ impl TwoWay {
         plan.listeners.push(own);
         let leaf = site_cluster.issue_for_host(&gateway_uri(&site_cluster), now(), Some(HOST));
         let site = proxy.start_site(plan, leaf, limits);
-        let address = HUB_HOST.into();
-        let endpoint =
-            Endpoint { address, port: 443, weight: 1, health: Health::Healthy, locality: None };
-        let found = Arc::new(Endpoints::new([endpoint].into_iter().collect(), None));
-        site.apply(Update { endpoints: vec![(query, found)], ..Update::default() }).await;
+        site.apply(Update { endpoints: vec![(query, hub_endpoints())], ..Update::default() }).await;
         drop(connect(port).await);
         let pair = Pair { hub_cluster, site_cluster, hub, site, proxy, application };
         pair.wait_for_tunnels(2).await;
@@ -114,6 +117,28 @@ impl TwoWay {
             || async { (self.pair.proxy.interrupt.receiver_count() == count).then_some(()) };
         poll_until("the number of connections", is_met).await;
     }
+}
+
+#[tokio::test]
+async fn calls_to_a_named_port_share_the_tunnel() {
+    let both = TwoWay::start().await;
+    let query = EndpointsQuery::NamedPort {
+        scope: Scope::peer("default", "hub"),
+        namespace: "default".into(),
+        name: "api".into(),
+        port: "grpc".into(),
+        through_gateways: false,
+    };
+    let discovery = Discovery::Query(query.clone());
+    let site = &both.pair.site;
+    site.update_plan(|plan| plan.clusters.get_mut("api").unwrap().discovery = discovery).await;
+    site.apply(Update { endpoints: vec![(query, hub_endpoints())], ..Update::default() }).await;
+    assert_open(&mut both.call_hub().await).await;
+    let dials = both.dials();
+    for _ in 0..5 {
+        assert_open(&mut both.call_hub().await).await;
+    }
+    assert!(both.dials() < dials + 5);
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -91,6 +91,7 @@ async fn peering_and_mesh_operations_survive() {
     let inquiry = troubleshoot::destination::Inquiry {
         source: web.clone(),
         destination: web,
+        port: None,
         is_passive: true,
     };
     let inquire = crate::InquireOfPeer { partition: partition(), peer: name(), inquiry };

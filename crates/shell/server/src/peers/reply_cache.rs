@@ -97,7 +97,8 @@ impl ReplyCache {
         // Other spellings of the names must not add entries.
         let source = inquiry.source.case_folded();
         let destination = inquiry.destination.case_folded();
-        let key = (id.clone(), Inquiry { source, destination, is_passive: true }.encode());
+        let port = inquiry.port.clone();
+        let key = (id.clone(), Inquiry { source, destination, port, is_passive: true }.encode());
         let deadline = rt::now() + FIRST_RESULT_TIMEOUT;
         while rt::now() < deadline {
             if let Some(reply) = self.get(id, &key.1) {
@@ -232,7 +233,8 @@ mod tests {
     async fn running_diagnosis_keeps_its_replies_and_defers_their_refresh() {
         let cache = ReplyCache::default();
         let name = QualifiedName::in_default_namespace("api");
-        let inquiry = Inquiry { source: name.clone(), destination: name, is_passive: true };
+        let inquiry =
+            Inquiry { source: name.clone(), destination: name, port: None, is_passive: true };
         let key: Key = ("id".into(), inquiry.encode());
         let hold = Hold::default();
         assert!(cache.reserve(&key, &hold));
@@ -260,8 +262,12 @@ mod tests {
         let requests = async {
             for name in ["api", "API"].repeat(50) {
                 let name = QualifiedName::in_default_namespace(name);
-                let inquiry =
-                    Inquiry { source: name.clone(), destination: name, is_passive: false };
+                let inquiry = Inquiry {
+                    source: name.clone(),
+                    destination: name,
+                    port: None,
+                    is_passive: false,
+                };
                 assert_eq!(cache.wait(&"id".into(), &inquiry).await, Err(Unchecked::Unsupported));
             }
         };
@@ -278,7 +284,8 @@ mod tests {
         let cache = ReplyCache::default();
         for number in 0..100 {
             let name = QualifiedName::in_default_namespace(&format!("s{number}"));
-            let inquiry = Inquiry { source: name.clone(), destination: name, is_passive: true };
+            let inquiry =
+                Inquiry { source: name.clone(), destination: name, port: None, is_passive: true };
             assert_eq!(cache.get(&"id".into(), &inquiry.encode()), None);
         }
         let asked = Mutex::new(Vec::new());

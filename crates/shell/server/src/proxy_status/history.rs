@@ -104,7 +104,7 @@ pub(super) fn sample(statuses: &ProxyStatuses) {
         let reports = Reports(statuses);
         let datacenter = &statuses.replica.options().datacenter;
         let all = PairFlows::read(&reader, &reports, &partition.name, datacenter);
-        let verdicts = all.pairs().map(|pair| all.verdict(&reader, &reports, pair));
+        let verdicts = all.pairs().flat_map(|pair| all.verdicts(&reader, &reports, pair));
         let names = CalledNames::read(&reader, &all);
         let pairs = verdicts.filter_map(|it| observation(it, &names)).collect();
         surveys.insert(partition.name.clone(), Survey { pairs, unreported: all.unreported });
@@ -114,10 +114,10 @@ pub(super) fn sample(statuses: &ProxyStatuses) {
 
 /// Returns `None` for a pair without a known source, or without current figures.
 fn observation(verdict: Verdict<'_>, names: &CalledNames<'_>) -> Option<Observation> {
-    let Verdict { pair, assessment: found, .. } = verdict;
+    let Verdict { pair, port, assessment: found, .. } = verdict;
     let age = found.last_call_age.filter(|age| *age < WINDOW && found.stale_node.is_none())?;
     let failed = found.recent.failed();
-    let called = names.of(&pair);
+    let called = names.of(&pair, port.as_deref());
     let source = pair.0?;
     let has_success = failed.saturating_add(found.recent.client_errors) < found.recent.calls;
     // If the latest calls have all failed, the last success precedes the first failure.
@@ -128,6 +128,7 @@ fn observation(verdict: Verdict<'_>, names: &CalledNames<'_>) -> Option<Observat
     Some(Observation {
         source,
         destination: pair.1,
+        port,
         called,
         is_http: found.is_http,
         sample: Sample::new(found.rate, found.recent.calls, failed, p95),

@@ -378,7 +378,12 @@ mod tests {
         use model::mesh::traffic::{Counts, Direction, FlowEnd, Reason};
         let end = Some(FlowEnd::new(&"".into(), "default", "default", "some-service"));
         let counts = Counts { calls: 100, ..Counts::default() };
-        let key = FlowKey { direction: Direction::Outbound, source: end.clone(), destination: end };
+        let key = FlowKey {
+            direction: Direction::Outbound,
+            source: end.clone(),
+            destination: end,
+            port: None,
+        };
         let flow =
             Flow { recent: counts.clone(), period: WINDOW, latest: counts, ..Flow::new(key, true) };
         let mut flows = vec![flow; flows];

@@ -10,7 +10,7 @@ use model::{
 
 use crate::{
     plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Listener, Plan, ProxyKind},
-    planner::{builder::Builder, gateway},
+    planner::{builder::Builder, gateway, names},
 };
 
 pub(super) struct Scope {
@@ -26,10 +26,14 @@ impl Scope {
     }
 
     pub(super) fn of(builder: &Builder<'_>, action: &Action) -> Self {
-        let upstreams = action.upstreams.iter();
-        let prefixes =
-            upstreams.map(|(at, name)| gateway::stat_prefix(builder, "upstream.", at, name));
-        Self { traffic: action.traffic, upstreams: prefixes.collect() }
+        let mut upstreams = Vec::new();
+        for (at, name) in &action.upstreams {
+            // An extension for a service also covers the upstreams that name one of its ports.
+            let ports = builder.plan.clusters.values().filter_map(|it| it.port.as_ref());
+            let all = ports.map(|port| names::with_port(name, port)).chain([name.to_string()]);
+            upstreams.extend(all.map(|it| gateway::stat_prefix(builder, "upstream.", at, &it)));
+        }
+        Self { traffic: action.traffic, upstreams }
     }
 
     /// Returns `true` if the listener is in scope. A gateway's listeners count as both inbound and
@@ -44,7 +48,7 @@ impl Scope {
 
     /// Returns `true` if the filter chain is in scope. A chain that is already closed never is.
     pub(super) fn has_chain(&self, chain: &FilterChain) -> bool {
-        !matches!(chain.forwarding, Forwarding::Closed { .. })
+        !chain.is_closed()
             && (self.upstreams.is_empty() || self.upstreams.contains(&chain.stat_prefix))
     }
 

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use model::mesh::{history::LENGTH, traffic::FlowEnd};
+use model::{
+    Str,
+    mesh::{history::LENGTH, traffic::FlowEnd},
+};
 
 use super::Histories;
 
@@ -17,8 +20,8 @@ pub struct PairUse {
 
 #[derive(Clone, Debug, Default)]
 pub struct RecentPairs {
-    /// Keyed by the case-folded source and destination.
-    pub pairs: BTreeMap<(FlowEnd, FlowEnd), PairUse>,
+    /// Keyed by the case-folded source and destination, and the port that the calls name.
+    pub pairs: BTreeMap<(FlowEnd, FlowEnd, Option<Str>), PairUse>,
     /// `false` if the histories began, or dropped a pair, less than an hour ago.
     pub is_complete: bool,
 }
@@ -36,7 +39,7 @@ impl Histories {
                 is_http: entry.is_http,
                 age: now.saturating_sub(at).saturating_add(age),
             };
-            Some(((key.source.clone(), key.destination.clone()?), usage))
+            Some(((key.source.clone(), key.destination.clone()?, key.port.clone()), usage))
         });
         let is_complete = now.saturating_sub(self.lost_at.unwrap_or_default()) >= LENGTH;
         RecentPairs { pairs: pairs.collect(), is_complete }
@@ -59,6 +62,7 @@ mod tests {
         let observe = |source: &String| Observation {
             source: end(source),
             destination: Some(end("db")),
+            port: None,
             called: None,
             is_http: true,
             sample: Sample::new(2.0, 10, failed, None),
@@ -77,7 +81,7 @@ mod tests {
         record(&mut histories, &web, 10, LENGTH / 2);
         let recent = histories.recent_pairs(LENGTH / 2);
         let usage = PairUse { calls_per_second: 2.0, is_http: true, age: LENGTH / 2 };
-        assert_eq!(recent.pairs, [((end("web"), end("db")), usage)].into());
+        assert_eq!(recent.pairs, [((end("web"), end("db"), None), usage)].into());
         assert!(!recent.is_complete);
 
         let later = histories.recent_pairs(LENGTH);

@@ -96,6 +96,20 @@ impl Cluster {
         self.register(&sidecar, status);
     }
 
+    pub(super) fn register_ports(&mut self, name: &str, ports: &[&str]) {
+        let port =
+            |(at, name): (u16, &&str)| json!({"Name": name, "Port": 8080 + at, "Default": at == 0});
+        let ports: Vec<Value> = (0..).zip(ports).map(port).collect();
+        let id = format!("{name}-sidecar-proxy");
+        let proxy = json!({
+            "DestinationServiceName": name, "LocalServicePort": 8080, "LocalServicePorts": ports,
+        });
+        let sidecar = json!({
+            "Kind": "connect-proxy", "ID": id, "Service": id, "Port": 21001, "Proxy": proxy,
+        });
+        self.register(&sidecar, "passing");
+    }
+
     pub(super) fn write(&mut self, raw: &Value) {
         let mut entry = ConfigEntry::decode(raw).unwrap();
         entry.set_tenancy(&Tenancy::default());
@@ -148,7 +162,14 @@ impl Cluster {
         let plan = self.plan("web-sidecar-proxy");
         let sidecar = &sidecars[0];
         let destination = &known[0];
-        let facts = UpstreamFacts { sidecar, plan: &plan, destination, known, virtual_ip: None };
+        let facts = UpstreamFacts {
+            sidecar,
+            plan: &plan,
+            destination,
+            port: None,
+            known,
+            virtual_ip: None,
+        };
         facts.find().ok_or_else(|| Box::new(facts.missing(nearby).finding().clone()))
     }
 

@@ -18,7 +18,12 @@ fn hidden_reply_has_the_fault_but_no_name() {
     east.2 = vec![("envoy-7", flow(Direction::Inbound, "west/web", "api", Reason::Reset))];
     let reply = |east: &East| {
         let name = QualifiedName::in_default_namespace;
-        let inquiry = Inquiry { source: name("web"), destination: name("api"), is_passive: false };
+        let inquiry = Inquiry {
+            source: name("web"),
+            destination: name("api"),
+            port: None,
+            is_passive: false,
+        };
         let peering = ("default".into(), "west".into());
         let (mut facts, dials) = inquiry.read(&east.0, east, peering, "dc1".into(), DENY);
         let results = vec![DialResult::Refused, DialResult::Unresponsive];

@@ -22,7 +22,7 @@ pub(super) fn flow(direction: Direction, source: &str, destination: &str, reason
     };
     let counts = Counts { calls: 4_321, failures: [(reason, 4_321)].into(), ..Counts::default() };
     let age = Duration::ZERO;
-    let key = FlowKey { direction, source: end(source), destination: end(destination) };
+    let key = FlowKey { direction, source: end(source), destination: end(destination), port: None };
     Flow {
         recent: counts.clone(),
         period: Duration::from_secs(60),

@@ -404,6 +404,7 @@ fn failures_of_a_removed_export_end_with_its_calls() {
         direction: Direction::Inbound,
         source: end("cluster-b", "shop"),
         destination: end("", "web"),
+        port: None,
     };
     let failures = [(Reason::ConnectFailed, 50)].into();
     let counts = Counts { calls: 50, failures, ..Counts::default() };
@@ -431,7 +432,7 @@ fn cause_of_unidentified_calls_is_given_only_in_the_default_namespace() {
         fixture.export_to("cluster-b", &[(namespace, "web")]);
         let mut flow = crate::traffic::tests::healthy();
         let destination = Some(FlowEnd::new(&"".into(), "default", namespace, "web"));
-        flow.key = FlowKey { direction: Direction::Inbound, source: None, destination };
+        flow.key = FlowKey { direction: Direction::Inbound, source: None, destination, port: None };
         flow.latest.failures = [(Reason::ConnectFailed, flow.latest.calls)].into();
         fixture.leader.flows = vec![flow];
         let found =
@@ -478,7 +479,7 @@ fn call_that_fails_without_a_stream_has_the_code_of_the_trace() {
     let failures = [(Reason::NoHealthyEndpoint, 50)].into();
     let counts = Counts { calls: 50, failures, ..Counts::default() };
     let mut flow = crate::traffic::tests::healthy();
-    flow.key = FlowKey { direction: Direction::Outbound, source, destination };
+    flow.key = FlowKey { direction: Direction::Outbound, source, destination, port: None };
     (flow.recent, flow.latest) = (counts.clone(), counts);
     fixture.leader.flows = vec![flow];
     assert_eq!(codes(&fixture), [Code::PeeringDown, Code::PeeringDisconnected]);
@@ -537,6 +538,7 @@ fn current_calls_verify_the_only_address_of_an_import() {
             direction: Direction::Outbound,
             source: end(""),
             destination: end("cluster-a"),
+            port: None,
         };
         flow.last_call_age = Duration::from_secs(age);
         fixture.leader.flows = vec![flow];
@@ -568,7 +570,7 @@ fn upstream_makes_only_its_own_call_known() {
     ] {
         let from = end("", source);
         let to = end(peer, destination);
-        let is_known = is_known_call(&reader, &fixture.leader, &"dc1".into(), &from, &to);
+        let is_known = is_known_call(&reader, &fixture.leader, &"dc1".into(), &from, &to, None);
         assert_eq!(is_known, expected, "{from} -> {to}");
     }
 }

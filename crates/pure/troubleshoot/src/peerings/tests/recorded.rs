@@ -117,6 +117,7 @@ fn deny_at_peer(fixture: &mut Fixture) {
     let mut peer = Fixture::exporting_web();
     peer.register_sidecar("envoy", "", "passing");
     let query = DestinationQuery {
+        port: None,
         source: Caller { peer: "cluster-b".into(), service: Service::in_default_tenancy("shop") },
         destination: Service::in_default_tenancy("web"),
         datacenter: "dc1".into(),
@@ -149,7 +150,12 @@ fn fail_calls(fixture: &mut Fixture, source: Option<&str>) {
     let end = |peer: &str, name: &str| FlowEnd::new(&peer.into(), "default", "default", name);
     let mut flow = crate::traffic::tests::healthy();
     let source = source.map(|it| end("cluster-b", it));
-    flow.key = FlowKey { direction: Direction::Inbound, source, destination: Some(end("", "web")) };
+    flow.key = FlowKey {
+        direction: Direction::Inbound,
+        source,
+        destination: Some(end("", "web")),
+        port: None,
+    };
     flow.latest.failures = [(Reason::ConnectFailed, flow.latest.calls)].into();
     fixture.leader.flows.push(flow);
 }

@@ -107,10 +107,17 @@ fn object(command: &Value) -> Object {
     }
 }
 
+/// Splits `NAME` or `NAME port PORT`.
+fn split_port(text: &str) -> (&str, Option<&str>) {
+    text.split_once(" port ").map_or((text, None), |(name, port)| (name, Some(port)))
+}
+
 fn sidecar(name: &str, upstreams: &[&str]) -> Value {
     let upstream = |(port, text): (u16, &&str)| {
+        let (text, named) = split_port(text);
         let FullName { peer, name, .. } = FullName::parse(text).unwrap();
-        json!({"DestinationName": name, "DestinationPeer": peer, "LocalBindPort": port})
+        json!({"DestinationName": name, "DestinationPeer": peer, "LocalBindPort": port,
+            "DestinationPort": named.unwrap_or_default()})
     };
     let upstreams: Vec<Value> = (9_000..).zip(upstreams).map(upstream).collect();
     let id = format!("{name}-sidecar-proxy");
@@ -178,6 +185,15 @@ impl Cluster {
         self.register(&sidecar(name, upstreams), "passing");
     }
 
+    /// Gives a running service the ports `http` and `grpc`.
+    pub(super) fn list_ports(&mut self, name: &str) {
+        let mut sidecar = sidecar(name, &[]);
+        sidecar["Proxy"]["LocalServicePorts"] = json!([
+            {"Name": "http", "Port": 8080, "Default": true}, {"Name": "grpc", "Port": 9090},
+        ]);
+        self.register(&sidecar, "passing");
+    }
+
     pub(super) fn fail(&mut self, name: &str) {
         self.register(&sidecar(name, &[]), "critical");
     }
@@ -207,7 +223,8 @@ impl Cluster {
             FlowEnd::new(&peer.into(), "default", "default", name)
         };
         let usage = PairUse { calls_per_second: 12.0, is_http: true, age: Duration::from_secs(90) };
-        self.history.pairs.insert((end(source), end(destination)), usage);
+        let (destination, port) = split_port(destination);
+        self.history.pairs.insert((end(source), end(destination), port.map(Into::into)), usage);
     }
 
     pub(super) fn restrict(&mut self, rules: &str) {

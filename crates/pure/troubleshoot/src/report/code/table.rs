@@ -38,6 +38,7 @@ macro_rules! table {
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, Calls/Warnings, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
             ProxyLeafExpired "proxy.leaf-expired" Broken, Calls/Warnings, "A leaf certificate was not renewed.", remedies::RENEW_LEAF;
             ProxyLeafExpiring "proxy.leaf-expiring" Warning, Calls/Warnings, "A leaf certificate has less than 5% of its lifetime left.", remedies::RENEW_LEAF;
+            ProxyCallerHeader "proxy.caller-header" Broken, Calls/Warnings, "A sidecar has `caller_header`, but its agent runs Consul or release 0.6.0, which ignore it. Any caller can then choose `X-Consul-Caller`.", "Upgrade that agent and restart the sidecar, or remove `caller_header` and stop trusting the header.";
             ProxyUnsupported "proxy.unsupported" Warning | Unknown, Calls/Warnings, "The listed settings have no effect in this proxy, or name a peer that has no peering.", "Correct or remove these settings, or run a proxy that supports them.";
             ProxyUpstreamHidden "proxy.upstream-hidden" Warning, Calls/Warnings, "Its token may not read an upstream, which therefore has no endpoints.", "Grant `service:read` on each upstream and its sidecar, and `node:read` on their nodes.";
             ProxyPending "proxy.pending" Unknown | Warning, Calls/Warnings, "It has not applied a change yet, or its agent cannot reach the leader or read the configuration.", "If this lasts, see the logs of the proxy and of its agent.";
@@ -92,6 +93,7 @@ macro_rules! table {
             RouteUnchecked "route.unchecked" Unknown, Node/Faults, "The discovery chain was not followed.", "Trace each of the listed targets.";
             EndpointsMissing "endpoints.missing" Broken, Node/Faults, "The destination has no instance with a sidecar.", "Register and start a sidecar for the service.";
             EndpointsUnhealthy "endpoints.unhealthy" Broken | Warning, Node/Faults, "The destination has no healthy instance.", remedies::FIX_CHECKS;
+            EndpointsUnknownPort "endpoints.unknown-port" Broken, Node/Faults, "The destination does not offer the port that the call names. The finding lists its ports.", "Correct the upstream's `destination_port`, or list the port in `local_service_ports` of all of the destination's sidecars (`-port NAME=NUMBER` of `consul connect install`).";
             EndpointsUnlisted "endpoints.unlisted" Unknown, Node/Faults, "The addresses of the endpoints are not known.", remedies::MAKE_CALL;
             EndpointsHidden "endpoints.hidden" Unknown, Node/Faults, "ACLs hide the health of the endpoints.", remedies::GRANT;
         }
@@ -114,6 +116,7 @@ macro_rules! table {
             LocalGatewayNotForwarded "local-gateway.not-forwarded" Broken | Warning | Unknown, Node/Faults, "The local mesh gateway does not forward the calls.", "Give its token `service:read` on all services and `node:read` on all nodes.";
             ReachTimeout "reach.timeout" Broken | Unknown, Node/Faults, "The port of the destination's sidecar or gateway does not respond.", remedies::OPEN_PORT;
             ReachFailed "reach.failed" Broken | Unknown | Warning, Node/Faults, "The port of the destination's sidecar or gateway is unreachable.", remedies::OPEN_PORT;
+            ReachPortRefused "reach.port-refused" Broken, Node/Faults, "A proxy lists the port that the call names, but its handshake does not select it.", "Upgrade and restart that proxy and its agent, or check with `consul troubleshoot proxies` that its configuration is current.";
             ReachNoHandshake "reach.no-handshake" Broken | Warning, Node/Faults, "A proxy on the way is frozen, or a gateway cannot reach the next hop.", "See the logs of the destination's proxies: one is frozen, another program has its port, a gateway cannot reach the sidecar, or the application is down.";
             GatewayNotRelayed "gateway.not-relayed" Unknown, Node/Faults, "A gateway did not relay the trace's request.", "Open the sidecar's port to the gateway, and see the logs of both and of the application. Check that it speaks the protocol in its service-defaults.";
             ReachOtherNode "reach.other-node" Unknown, Node/Faults, "The source also runs on another machine, whose network the agent cannot test.", "Make a call and repeat the trace, or [run it on that node](../diagnosis/calls.md#trace-a-caller-that-runs-on-other-nodes).";

@@ -31,7 +31,7 @@ fn run(is_http: bool, mut step: impl FnMut(usize, &mut Second)) -> Vec<Assessmen
     let mut windows = hops.map(|hop| (hop, Window::default()));
     let batch = || Batch { coverage: Coverage::FULL, ..Batch::new(healthy().key, is_http) };
     let destination = Some(FlowEnd::new(&"east".into(), "default", "default", "api"));
-    let relayed = FlowKey { direction: Direction::Inbound, source: None, destination };
+    let relayed = FlowKey { direction: Direction::Inbound, source: None, destination, port: None };
     let verdict = |at: usize| {
         let gateway = Batch { key: relayed.clone(), is_http: false, ..batch() };
         let mut second = Second { source: batch(), gateway, instances: [batch(), batch()] };

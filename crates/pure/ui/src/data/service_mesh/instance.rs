@@ -1,7 +1,9 @@
 //! Data for the page of one service instance.
 
 use model::{
-    CheckServiceNode, ServiceName, catalog::Upstream, mesh::central_config::merge_central_config,
+    CheckServiceNode, ServiceName, Str,
+    catalog::Upstream,
+    mesh::{central_config::merge_central_config, port},
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
@@ -24,6 +26,9 @@ pub struct Instance {
 pub struct UpstreamRow {
     /// The address or socket path at which the application reaches the upstream.
     pub listener: String,
+    /// The destination's port, if the upstream names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<Str>,
     pub call: Call,
 }
 
@@ -68,7 +73,8 @@ impl Instance {
             for upstream in proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
                 for link in chains.upstream_links(reader, partition, &proxy, upstream) {
                     let call = calls.resolve(reader, link);
-                    upstreams.push(UpstreamRow { listener: listener(upstream), call });
+                    let port = port::folded(&upstream.destination_port);
+                    upstreams.push(UpstreamRow { listener: listener(upstream), port, call });
                 }
             }
         }

@@ -67,6 +67,10 @@ const fn predicted_badge(state: CallState) -> Badge {
 }
 
 pub(super) fn decision_badge(call: &Call, allows_by_default: bool) -> Badge {
+    // The call is refused before any intention is evaluated, so one may well allow it.
+    if call.verdict == Verdict::NotExported {
+        return Badge::small(Tone::None, "unknown", "Not evaluated");
+    }
     let at_peer = call.peer_decision.as_ref().and_then(|it| it.effect);
     if let Some(effect) = call.verdict.effect(allows_by_default).or(at_peer) {
         let mut badge = effect_badge(effect);
@@ -79,6 +83,8 @@ pub(super) fn decision_badge(call: &Call, allows_by_default: bool) -> Badge {
         Verdict::NotInMesh => "Not in the mesh",
         Verdict::Elsewhere if call.origin == Origin::Linked => "Per caller",
         Verdict::Elsewhere if !call.destination.service.is_query => "Peer decides",
+        Verdict::Elsewhere => "Per result",
+        Verdict::Hidden => "Hidden by ACLs",
         _ => return UNKNOWN,
     };
     Badge::small(Tone::None, "unknown", word)

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     context::{Badge, RenderContext, Tone},
-    data::PairRow,
+    data::{Calls, PairRow},
     page::CallDraft,
     shell::FeatureState,
     url::element_id,
@@ -41,6 +41,8 @@ pub(super) struct CallRow {
     /// `true` if the table shows `label`, and `note` only on request.
     pub(super) is_note_collapsed: bool,
     pub(super) figures: Option<Figures>,
+    /// The numbers behind `figures`, for an edge that sums several calls.
+    pub(super) calls: Option<Calls>,
     /// The reason why there are no figures.
     pub(super) no_figures: &'static str,
     pub(super) is_reported: bool,
@@ -88,6 +90,7 @@ impl CallRow {
             note: texts.collect::<Vec<_>>().join(" "),
             is_note_collapsed: false,
             figures: call.recent.as_ref().filter(|_| !is_summary).and_then(Figures::new),
+            calls: call.recent.as_ref().filter(|_| !is_summary).and_then(Calls::of_link),
             no_figures: match &call.recent {
                 Some(recent) if recent.calls == 0 || !is_summary => "No recent calls",
                 _ if is_summary => "Counted per service",
@@ -199,7 +202,10 @@ fn path(call: &Call) -> String {
         }
     };
     let gateways = call.gateways.iter().map(|it| format!("via {}", it.role.label()));
-    gateways.chain(origin).collect::<Vec<_>>().join(", ")
+    let ports = call.ports.iter().map(|port| {
+        port.as_ref().map_or_else(|| "default port".to_owned(), |name| format!("port {name}"))
+    });
+    ports.chain(gateways).chain(origin).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the JSON array of a proxy's service, its namespace, and the Envoy cluster to measure.
@@ -238,6 +244,7 @@ pub(in crate::view) fn check_url(
         peer: to.peer.clone().into(),
         namespace: unless(&to.namespace, implied(to)),
         partition: unless(&to.partition, &local.partition),
+        port: Str::default(),
     };
     format!("{}call{}", prefix(context, local, ""), draft.query())
 }

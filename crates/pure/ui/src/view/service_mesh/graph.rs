@@ -4,6 +4,8 @@
 //! edge can therefore stand for several calls, and shows the worst. The graph is SVG, because the
 //! Content Security Policy forbids inline positions. Cards and labels are HTML within it, so the
 //! browser fits their text. The selection is part of the URL, so it survives live updates.
+//!
+//! A phone has no space for the layers. It shows each caller instead, with a branch for each call.
 
 mod layout;
 mod scope;
@@ -25,8 +27,10 @@ use super::{
 };
 use crate::{
     context::{Badge, RenderContext},
+    data::Calls,
     page::{ListOptions, MeshPage, Tab},
     url::element_id,
+    view::figures::Figures,
 };
 
 /// Characters that fit on the two lines of a card's name.
@@ -76,7 +80,7 @@ impl Cluster {
         let (href, mark, detail) = if let Some(peer) = context.data.peer(name) {
             (context.peer_url(&peer.name, Tab::Overview), Some(Badge::peer(peer)), "peer".into())
         } else if let Some((mark, detail)) = worst_of_peers(&marks) {
-            (context.href("peers"), Some(mark), detail.replace(" of ", "/"))
+            (context.peer_url(name, Tab::Overview), Some(mark), detail.replace(" of ", "/"))
         } else {
             (String::new(), None, "Remote cluster".into())
         };
@@ -180,8 +184,13 @@ struct Edge<'a> {
     call: &'a CallRow,
     /// Such as `1 of 40 peers`; empty if the edge has one call.
     peers: String,
+    /// The sum of the edge's calls.
+    total: Option<Figures>,
     is_dimmed: bool,
 }
+
+/// An edge, and the card to which it leads.
+type Branch<'g, 'a> = (&'g Edge<'a>, &'g Card<'a>);
 
 impl<'a> Graph<'a> {
     /// Draws `calls`, which have the worst first. `tab` is the service whose tab shows the graph.
@@ -270,11 +279,13 @@ impl<'a> Graph<'a> {
             let calls = bundles.remove(&ends).unwrap_or_default();
             let states: Vec<Badge> = calls.iter().map(|call| call.state).collect();
             let peers = worst_of_peers(&states).filter(|_| calls.len() > 1);
+            let total = calls.iter().filter_map(|call| call.calls).reduce(Calls::plus);
             self.edges.extend(calls.first().map(|call| Edge {
                 from: ends.0.to_owned(),
                 to: ends.1.to_owned(),
                 route,
                 call,
+                total: total.map(Figures::of_calls),
                 peers: peers.map(|(_, text)| text).unwrap_or_default(),
                 is_dimmed: false,
             }));
@@ -288,6 +299,24 @@ impl<'a> Graph<'a> {
         }
         // The Tab key follows the direction of the calls.
         self.cards.sort_by_key(|card| (card.area.x, card.area.y));
+    }
+
+    /// Returns each caller with its edges and their destinations: first the callers with a fault,
+    /// and otherwise in the direction of the calls. A selection leaves out what it dims.
+    fn branches(&self) -> Vec<(&Card<'a>, Vec<Branch<'_, 'a>>)> {
+        let mut callers = Vec::new();
+        for card in &self.cards {
+            let own = self.edges.iter().filter(|it| it.from == card.id && !it.is_dimmed);
+            let mut calls: Vec<_> = own
+                .filter_map(|edge| Some((edge, self.cards.iter().find(|it| it.id == edge.to)?)))
+                .collect();
+            calls.sort_by_key(|(edge, _)| (!edge.call.has_fault, rank(edge.call.state)));
+            if !calls.is_empty() || self.edges.is_empty() {
+                callers.push((card, calls));
+            }
+        }
+        callers.sort_by_key(|(_, calls)| !calls.iter().any(|(edge, _)| edge.call.has_fault));
+        callers
     }
 
     fn fault_count(&self) -> usize {

@@ -1,14 +1,14 @@
 //! The page of one service instance.
 
 use askama::Template;
-use model::{CheckServiceNode, Str, catalog::Locality};
+use model::{CheckServiceNode, Str, catalog::Locality, mesh::port};
 use troubleshoot::topology::Health;
 
 use super::{call::CallRow, proxies::ProxyTable};
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::Instance,
+    data::{Instance, UpstreamRow},
     url::encode_segment,
     view::{
         ICONS, checks::CheckTable, cluster::ClusterLabel, footer::ListFooter,
@@ -31,8 +31,8 @@ pub(super) struct View<'a> {
     freshness: Option<FreshnessLabel>,
     facts: Vec<(&'static str, String)>,
     proxies: ProxyTable<'a>,
-    /// Each upstream's listener, with one of its destinations.
-    upstreams: Vec<(&'a str, CallRow)>,
+    /// Each upstream, with one of its destinations.
+    upstreams: Vec<(&'a UpstreamRow, CallRow)>,
     footer: ListFooter,
     checks: CheckTable<'a>,
     /// Titles and rows of the tables of names and values. None is empty.
@@ -48,11 +48,19 @@ impl<'a> View<'a> {
         let CheckServiceNode { node, service, .. } = &data.instance;
         let has_stale_health = !is_stale && data.instance.is_health_stale();
         let checks = || data.sidecars.iter().chain([&data.instance]).flat_map(|it| &it.checks);
-        let mut upstreams: Vec<(&str, CallRow)> = data
+        let mut upstreams: Vec<(&UpstreamRow, CallRow)> = data
             .upstreams
             .iter()
-            .map(|upstream| (upstream.listener.as_str(), CallRow::new(context, &upstream.call)))
+            .map(|upstream| (upstream, CallRow::new(context, &upstream.call)))
             .collect();
+        // Each row names its upstream's port beside the destination.
+        for (upstream, row) in &mut upstreams {
+            if let Some(port) = &upstream.port
+                && let Some(rest) = row.path.strip_prefix(&format!("port {port}"))
+            {
+                row.path = rest.trim_start_matches(", ").to_owned();
+            }
+        }
         let mut api_path = format!("/v1/health/service/{}", encode_segment(&service.service));
         if !peer_name.is_local() {
             api_path += &format!("?peer={}", encode_segment(peer_name));
@@ -73,7 +81,7 @@ impl<'a> View<'a> {
             footer: ListFooter::paginate(context, &mut upstreams),
             upstreams,
             checks: CheckTable::new(checks().map(|check| &**check), is_stale),
-            tables: tables(data),
+            tables: tables(data, !peer_name.is_local()),
             commands: Commands::default().add_curl_get(context, &context.api_path(&api_path)),
         }
     }
@@ -97,7 +105,30 @@ fn facts(data: &Instance) -> Vec<(&'static str, String)> {
     facts
 }
 
-fn tables(data: &Instance) -> Vec<(&'static str, Vec<(String, String)>)> {
+/// Returns the ports that the instance's proxies offer in the mesh. A peer announces only names.
+fn mesh_ports(data: &Instance, is_imported: bool) -> Vec<(String, String)> {
+    let mut rows = Vec::new();
+    for proxy in data.sidecars.iter().chain([&data.instance]).map(|it| &it.service) {
+        if proxy.kind.is_typical() {
+            continue;
+        }
+        for name in port::listed(proxy, is_imported) {
+            let local = proxy.proxy.local_service_ports.iter().find(|it| *it.name == *name);
+            let target = match local.filter(|_| !is_imported) {
+                Some(local) if local.default => format!("local port {} (default)", local.port),
+                Some(local) => format!("local port {}", local.port),
+                None => "offered by the peer".to_owned(),
+            };
+            let row = (name.to_owned(), target);
+            if !rows.contains(&row) {
+                rows.push(row);
+            }
+        }
+    }
+    rows
+}
+
+fn tables(data: &Instance, is_imported: bool) -> Vec<(&'static str, Vec<(String, String)>)> {
     let CheckServiceNode { node, service, .. } = &data.instance;
     let pair = |(name, value): (&Str, &Str)| (name.to_string(), value.to_string());
     let addresses = service.tagged_addresses.iter().map(|(name, tagged)| {
@@ -119,6 +150,7 @@ fn tables(data: &Instance) -> Vec<(&'static str, Vec<(String, String)>)> {
         ("Node metadata", node.meta.iter().map(pair).collect()),
         ("Tagged addresses", addresses.collect()),
         ("Named ports", ports.collect()),
+        ("Mesh ports", mesh_ports(data, is_imported)),
         ("Exposed paths", exposed.collect()),
     ];
     tables.retain(|(_, rows)| !rows.is_empty());

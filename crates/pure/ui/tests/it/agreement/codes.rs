@@ -133,7 +133,8 @@ fn outbound(reason: Reason, failed: u64) -> Flow {
 /// Returns the hops of a trace of the pair of `seen`, without dials.
 fn traced(sample: &SampleCluster, row: &StoredPeering, seen: &Flow) -> Vec<Finding> {
     let key = &seen.key;
-    let subject = Subject::between(key.source.as_ref().unwrap(), key.destination.as_ref().unwrap());
+    let subject = Subject::between(key.source.as_ref().unwrap(), key.destination.as_ref().unwrap())
+        .at_port(key.port.clone());
     let tunnel = state::tunnels::summary(&Reader::new(&sample.store), sample, row);
     let crossing = Crossing::new(Arc::new(row.clone()), tunnel.as_ref(), true, sample.now());
     let reply = sample.peer_reply.as_ref().map(|it| Facts::from_reply(it).unwrap());
@@ -222,6 +223,7 @@ fn assert_pages_show(sample: &mut SampleCluster, seen: &Flow, status: Status) {
     sample.histories = vec![PairHistory {
         source: seen.key.source.clone().unwrap(),
         destination: seen.key.destination.clone(),
+        port: seen.key.port.clone(),
         is_http: true,
         samples: vec![None; STEPS],
     }];
@@ -230,15 +232,22 @@ fn assert_pages_show(sample: &mut SampleCluster, seen: &Flow, status: Status) {
     } else {
         (INBOUND, "source=app&source-peer=ams1&destination=db")
     };
+    let port = seen.key.port.as_ref().map(|it| format!(" port {it}")).unwrap_or_default();
+    let row = start.replace("calls api", &format!("calls api{port}"));
     let graph = sample.html("fra1/topology");
     let own = sample.html(&format!("fra1/call?{query}"));
     let texts = [
-        call(&sample.html("fra1/overview"), start),
+        call(&sample.html("fra1/overview"), &row),
         call(&graph, start),
         visible(own.split_once(r#"id="pair-status">"#).unwrap().1),
     ];
-    for text in &texts {
-        assert!(text.to_uppercase().starts_with(&status.to_string()), "{status}: {text}");
+    // The call's own page marks only faults, and otherwise leaves the verdict to its trace.
+    let has_mark = |text: &str, mark: Status| text.to_uppercase().starts_with(&mark.to_string());
+    for fault in [Warning, Broken] {
+        assert_eq!(has_mark(&texts[2], fault), status == fault, "{status}: {}", texts[2]);
+    }
+    for text in &texts[..2] {
+        assert!(has_mark(text, status), "{status}: {text}");
     }
     assert!(!texts[1].contains('`'), "{}", texts[1]);
 }
@@ -292,6 +301,22 @@ fn all_five_name_the_first_reason_why_nothing_is_imported() {
     ];
     let seen = outbound(Reason::NoHealthyEndpoint, 100);
     assert_agreement(&path, &seen, |faults| caller(&[], faults));
+}
+
+#[test]
+fn all_five_name_an_unknown_port() {
+    let mut seen = outbound(Reason::NoHealthyEndpoint, 100);
+    seen.key.port = Some("grpc".into());
+    let path =
+        [(Fault::Suspended, Code::TermsSuspended), (Fault::Observed, Code::EndpointsUnknownPort)];
+    assert_agreement(&path, &seen, |faults| {
+        let mut sample = caller(&["passing"], faults);
+        let mut upstream = upstream("api", PEER);
+        upstream["DestinationPort"] = json!("grpc");
+        sample.apply(Command::RaiseApplyVersion { version: state::APPLY_VERSION });
+        mesh_service(&mut sample, "web", "passing", &json!([upstream]));
+        sample
+    });
 }
 
 #[test]

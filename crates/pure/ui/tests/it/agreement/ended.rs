@@ -29,6 +29,7 @@ fn known([source, destination]: [&str; 2]) -> KnownPair {
         source: key.source.unwrap(),
         called: Some(destination.service.clone()),
         destination,
+        port: None,
         is_http: true,
         success_age: Duration::from_secs(30),
     }
@@ -173,7 +174,7 @@ fn former_target_of_an_exported_chain_needs_no_export() {
     let called_name = |sample: &SampleCluster| {
         let reader = Reader::new(&sample.store);
         let all = PairFlows::read(&reader, sample, "default", &"fra1".into());
-        CalledNames::read(&reader, &all).of(&pair)
+        CalledNames::read(&reader, &all).of(&pair, None)
     };
     let called = called_name(&sample);
     assert_eq!(called, Some(QualifiedName::in_default_namespace("db")));

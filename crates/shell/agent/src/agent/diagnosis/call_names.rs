@@ -90,11 +90,17 @@ async fn trace(
         }
     };
     let uses_dns = !matches!(parsed, ParsedName::Virtual { .. } | ParsedName::Connect { .. });
+    if uses_dns && request.port.is_some() {
+        let summary = "port applies only to a call through the mesh; name the service itself";
+        trail.stop(Finding::new(Code::TraceFailed, summary));
+        return Ok(trail.into_report(request));
+    }
     let mut findings = Vec::new();
+    let mut port = request.port.clone();
     if let Some(destination) = target.clone() {
         let node = if uses_dns { Str::default() } else { request.node.clone() };
         let call = CallRequest { destination, uses_dns, node, ..request.clone() };
-        findings = troubleshoot_call(agent, caller, &call).await?.findings;
+        CallReport { findings, port, .. } = troubleshoot_call(agent, caller, &call).await?;
     }
     // The lookup uses the agent's token, so it must not show what the caller may not read.
     let identity = agent.cluster().identify(caller)?;
@@ -113,7 +119,7 @@ async fn trace(
         findings.push(answer);
     }
     let _ = trail.extend(findings);
-    Ok(trail.into_report(request))
+    Ok(CallReport { port, ..trail.into_report(request) })
 }
 
 async fn look_up(agent: &Agent, name: &str, parsed: &ParsedName) -> Finding {
@@ -155,7 +161,7 @@ async fn resolve(
     let (name, location) = match parsed {
         ParsedName::Service { name, location, .. }
         | ParsedName::Connect { name, location }
-        | ParsedName::Virtual { name, location }
+        | ParsedName::Virtual { name, location, .. }
         | ParsedName::Ingress { name, location }
         | ParsedName::Node { name, location }
         | ParsedName::PreparedQuery { name, location } => (name, location),

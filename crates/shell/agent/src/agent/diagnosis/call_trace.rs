@@ -17,10 +17,10 @@ mod request;
 mod sidecar;
 mod tracer;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use futures_util::future::BoxFuture;
-use model::Caller;
+use futures_util::future::{BoxFuture, join_all};
+use model::{Caller, mesh::port::MAX_PORTS};
 use server::{ReadOptions, RpcError};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
@@ -37,6 +37,8 @@ use crate::Agent;
 
 /// Maximum duration of a trace. The hops that it has not reached by then are unknown.
 const TIMEOUT: Duration = Duration::from_secs(45);
+/// Time to wait for the source's upstreams. A trace whose reads take longer reports that itself.
+const PORTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time to wait for the changes that preceded a failure.
 const CHANGES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of traces that send a request at the same time.
@@ -48,7 +50,8 @@ static SENDING_TRACES: Semaphore = Semaphore::const_new(MAX_SENDING_TRACES);
 /// Limits all traces, each of which dials endpoints. Further traces wait.
 static RUNNING_TRACES: Semaphore = Semaphore::const_new(32);
 
-/// Follows the call up to its first broken hop.
+/// Follows the call up to its first broken hop. If the request names no port, this traces each port
+/// that the source calls, and reports the worst. Only the first of them gets the test request.
 ///
 /// # Errors
 /// [`RpcError::TokenNotFound`] if the caller's token is unknown, or [`RpcError::RateLimited`] if
@@ -60,6 +63,36 @@ pub fn troubleshoot_call<'a>(
 ) -> BoxFuture<'a, Result<CallReport, RpcError>> {
     Box::pin(async move {
         agent.cluster().prepare(caller).await;
+        let mut ports = BTreeSet::new();
+        if request.port.is_none() && !request.uses_dns {
+            let mut tracer = Tracer::new(agent, caller, request)?;
+            let reading = timeout(PORTS_TIMEOUT, Box::pin(sidecar::called_ports(&mut tracer)));
+            ports = reading.await.unwrap_or_default();
+        }
+        let mut path = request.path.clone();
+        // One service has at most this many ports besides the default.
+        let ports = ports.into_iter().take(MAX_PORTS + 1);
+        let requests: Vec<CallRequest> =
+            ports.map(|port| CallRequest { port, path: path.take(), ..request.clone() }).collect();
+        let mut traces = Vec::new();
+        for request in &requests {
+            traces.push(trace_port(agent, caller, request));
+        }
+        let reports = join_all(traces).await.into_iter().collect::<Result<_, _>>()?;
+        match CallReport::worst(reports) {
+            Some(report) => Ok(report),
+            None => trace_port(agent, caller, request).await,
+        }
+    })
+}
+
+/// Traces the calls to the request's port, or else to the default port.
+fn trace_port<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    request: &'a CallRequest,
+) -> BoxFuture<'a, Result<CallReport, RpcError>> {
+    Box::pin(async move {
         let mut tracer = Tracer::new(agent, caller, request)?;
         // Only a caller that may send the request can use up the permits.
         let sends = request.path.is_some() && tracer.may_act_as_source();
@@ -104,8 +137,8 @@ async fn add_changes(agent: &Agent, caller: &Caller, request: &CallRequest, hops
     hop.evidence.extend(lines);
 }
 
-/// Returns the hops that a trace has checked by `deadline`, for `consul doctor`. Without
-/// `may_dial`, it connects to no registered address.
+/// Returns the hops that a trace of one port has checked by `deadline`, for `consul doctor`.
+/// Without `may_dial`, it connects to no registered address.
 pub(crate) fn trace_until<'a>(
     agent: &'a Agent,
     caller: &'a Caller,

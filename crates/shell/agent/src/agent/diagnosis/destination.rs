@@ -1,10 +1,7 @@
 //! Diagnoses the hops at a call's destination, in this cluster or by asking a peer.
 
 use futures_util::future::BoxFuture;
-use model::{
-    Caller,
-    intention::{self, Service},
-};
+use model::Caller;
 use server::{DialFromGateways, InquireOfPeer, ReadOptions, RpcError, dial_local_applications};
 use troubleshoot::{
     destination::{DestinationQuery, Facts, Host, Inquiry, NoReply, Subject},
@@ -25,27 +22,23 @@ pub struct Observed {
 /// Returns the findings in the order of the call's path, up to the first broken hop. A check that
 /// `caller` may not make, or that fails, is a finding with the status `Unknown`.
 ///
-/// With `peer`, the source is local and the destination's partition is that of the peering.
-/// Otherwise the source may be in a peer. Without `may_dial`, no agent of this cluster connects to
-/// the destination.
+/// For a destination in a peer, the source is local and the destination's partition is that of the
+/// peering. Otherwise the source may be in a peer. Without `may_dial`, no agent of this cluster
+/// connects to the destination.
 pub fn observe<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
-    source: &'a intention::Caller,
-    destination: &'a Service,
-    peer: Option<&'a str>,
+    subject: Subject,
     may_dial: bool,
 ) -> BoxFuture<'a, Observed> {
     Box::pin(async move {
-        let peer = peer.unwrap_or_default().into();
-        let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
         let result = if subject.peer.is_local() {
             Box::pin(diagnose_locally(agent, caller, &subject, may_dial)).await.map(Ok)
         } else {
             Box::pin(ask_peer(agent, caller, &subject)).await
         };
         let (findings, facts) = match result {
-            Ok(Ok(facts)) => (facts.findings(&subject), Some(facts)),
+            Ok(Ok(facts)) => (facts.findings(&subject), Some(facts.about(&subject))),
             Ok(Err(no_reply)) => (vec![no_reply.finding(&subject)], None),
             Err(error) => (vec![describe_failure(&error, &subject)], None),
         };
@@ -63,6 +56,7 @@ async fn diagnose_locally(
     let query = DestinationQuery {
         source: subject.source.clone(),
         destination: subject.destination.clone(),
+        port: subject.port.clone(),
         datacenter: config.node.datacenter.as_str().into(),
         default: agent.proxy_configs().default_policy(),
     };
@@ -100,7 +94,7 @@ async fn ask_peer(
 }
 
 fn describe_failure(error: &RpcError, subject: &Subject) -> Finding {
-    let Subject { source, destination, peer } = subject;
+    let Subject { source, destination, peer, .. } = subject;
     let state = format!("the state of {}", destination.name);
     if !matches!(error, RpcError::PermissionDenied(_)) {
         return Finding::new(Code::DestinationUnchecked, format!("{state} is unknown: {error}"));

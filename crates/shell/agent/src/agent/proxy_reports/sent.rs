@@ -193,7 +193,8 @@ mod tests {
     fn traffic(failed: u64) -> Traffic {
         let latest =
             Counts { calls: 10, failures: [(Reason::Reset, failed)].into(), ..Counts::default() };
-        let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+        let key =
+            FlowKey { direction: Direction::Inbound, source: None, destination: None, port: None };
         let flow =
             Flow { recent: latest.clone(), period: MIN_REFRESH, latest, ..Flow::new(key, true) };
         Traffic { flows: vec![flow; 200], is_truncated: false }

@@ -102,7 +102,8 @@ fn omitted(preview: &Preview) -> Option<String> {
 
 fn call_rows(calls: &[EndedCall]) -> Vec<String> {
     let cells = calls.iter().map(|call| {
-        [format!("{} -> {}", call.source, call.destination), usage(call), call.reason.clone()]
+        let destination = troubleshoot::ports::label(&call.destination, call.port.as_deref());
+        [format!("{} -> {destination}", call.source), usage(call), call.reason.clone()]
     });
     columns::spaced_table(cells, 3).lines().map(str::to_owned).collect()
 }

@@ -20,6 +20,7 @@ const CAVEAT: &str = " The application's responses were not seen: test them with
 pub(crate) struct Call {
     http: ClientFlags,
     peer: String,
+    port: String,
     node: String,
     dns: bool,
     path: String,
@@ -55,6 +56,12 @@ impl Subcommand for Call {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_TENANCY);
         set.string(&mut self.peer, "peer", "Peer from which the destination is imported.");
+        set.string(
+            &mut self.port,
+            "port",
+            "Name of the destination's port. Default: each port that the source calls, of which \
+             the worst is reported.",
+        );
         set.string(
             &mut self.node,
             "node",
@@ -95,16 +102,25 @@ impl Call {
         let client = call.client_or(&self.http, |flags, environment| {
             flags.as_service(environment, Some(source.as_str()))
         })?;
-        let request = if self.path.is_empty() { client.get(ROUTE) } else { client.put(ROUTE) };
-        let request = request
-            .query("source", source)
-            .query("destination", destination)
-            .query_if_set("peer", &self.peer)
-            .query_if_set("node", &self.node)
-            .query_if_set("path", &self.path)
-            .query_if_set("dns", if self.dns { "true" } else { "" });
-        let response = request.send_ok().await.context(CONTEXT)?;
+        let request = |path: &str| {
+            let request = if path.is_empty() { client.get(ROUTE) } else { client.put(ROUTE) };
+            request
+                .query("source", source)
+                .query("destination", destination)
+                .query_if_set("peer", &self.peer)
+                .query_if_set("port", &self.port)
+                .query_if_set("node", &self.node)
+                .query_if_set("path", path)
+                .query_if_set("dns", if self.dns { "true" } else { "" })
+        };
+        // An earlier agent would send the test request to the default port.
+        if !self.port.is_empty() && !self.path.is_empty() {
+            let response = request("").send_ok().await.context(CONTEXT)?;
+            self.require_port(&response.json().context(CONTEXT)?)?;
+        }
+        let response = request(&self.path).send_ok().await.context(CONTEXT)?;
         let trace: CallReport = response.json().context(CONTEXT)?;
+        self.require_port(&trace)?;
         let mut report = if is_json {
             Report::json(&response.value().context(CONTEXT)?, Layout::Compact)
         } else {
@@ -118,10 +134,21 @@ impl Call {
         }
         Ok(report.exit(trace.status.exit_code()))
     }
+
+    fn require_port(&self, trace: &CallReport) -> Result<(), Failure> {
+        if self.port.is_empty() || trace.port.is_some() {
+            return Ok(());
+        }
+        Err(Failure::new(
+            "Error: the agent's release ignores -port; upgrade it, or use a newer agent with \
+             -http-addr",
+        ))
+    }
 }
 
 fn format_trace(trace: &CallReport) -> String {
-    let CallReport { source, destination, status, findings } = trace;
+    let CallReport { source, destination, port, status, findings } = trace;
+    let destination = troubleshoot::ports::label(destination, port.as_deref());
     let has_calls = findings.iter().any(|it| matches!(it.code, Code::Traffic | Code::Request));
     let caveat = if has_calls { "" } else { CAVEAT };
     let verdict = match status {
@@ -157,12 +184,26 @@ mod tests {
     }
 
     #[test]
+    fn port_fails_at_an_agent_that_ignores_it() {
+        let call = Call { port: "grpc".into(), ..Call::default() };
+        assert!(call.require_port(&CallReport::default()).is_err());
+        let traced = CallReport { port: Some("grpc".into()), ..CallReport::default() };
+        assert!(call.require_port(&traced).is_ok());
+    }
+
+    #[test]
     fn claims_success_only_if_every_hop_was_checked() {
         let text = |finding: Finding| {
             let source = "web".to_owned();
             let destination = "db".to_owned();
             let status = finding.status;
-            format_trace(&CallReport { source, destination, status, findings: vec![finding] })
+            format_trace(&CallReport {
+                source,
+                destination,
+                port: None,
+                status,
+                findings: vec![finding],
+            })
         };
         assert!(
             text(Finding::new(Code::Source, "fine"))

@@ -3,6 +3,7 @@
 use model::FullName;
 use troubleshoot::commands::Command;
 use troubleshoot::pairs::{PairTraffic, TrafficList};
+use troubleshoot::ports;
 use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -133,7 +134,8 @@ impl Traffic {
         let [Ok(source), Ok(destination)] = names.map(FullName::parse) else { return finding };
         let is_general = finding.code == Code::Traffic && finding.remedy.text.is_empty();
         let advice = finding.advice().filter(|_| !is_general).unwrap_or_default();
-        finding.fix(advice).command(Command::trace(source, destination))
+        let port = pair.port.as_deref().unwrap_or_default();
+        finding.fix(advice).command(Command::trace_port(source, destination, port))
     }
 }
 
@@ -197,7 +199,7 @@ fn format_row(pair: &PairTraffic) -> [String; 10] {
     let ended = pair.has_ended().then(|| "no longer allowed".to_owned());
     [
         pair.source.as_deref().unwrap_or(UNKNOWN).to_owned(),
-        pair.destination.as_deref().unwrap_or(UNKNOWN).to_owned(),
+        ports::label(pair.destination.as_deref().unwrap_or(UNKNOWN), pair.port.as_deref()),
         pair.status.to_string(),
         format!("{:.2} {}/s", pair.calls_per_second, if pair.is_http { "req" } else { "conn" }),
         // Round the success rate down, so that 100% is shown only if no call failed.

@@ -108,7 +108,7 @@ fn every_typed_command_parses() {
         Doctor, Members, Monitor, Proxies, EndNodeMaintenance,
         Services(both), CriticalChecks(both),
         SaveExports(scope), WriteExports(scope), SetDnsToken(scope),
-        Trace { source, destination: source, dns: true, node: name },
+        Trace { source, destination: source, dns: true, node: name, port: "grpc" },
         TestPort { host: name, port: name },
         Peering { verb: PeeringVerb::MaxBytes(1), scope: Scope::NONE, name: "" },
         AddImport { scope, peer: name, service: name },

@@ -33,6 +33,7 @@ struct Entrance {
     /// The host of a gateway's HTTP route.
     host: Option<Str>,
     destination: FlowEnd,
+    port: Option<Str>,
 }
 
 #[derive(Debug)]
@@ -55,14 +56,15 @@ fn entrances(plan: &Plan) -> BTreeSet<Entrance> {
     let mut all = BTreeSet::new();
     let Some(destinations) = &plan.destinations else { return all };
     for listener in plan.listeners.iter().filter(|it| it.direction == plan::Direction::Outbound) {
-        let mut add = |host: Option<&Str>, destination: Option<&FlowEnd>| {
-            all.extend(destination.map(|destination| Entrance {
-                address: listener.address.clone(),
-                host: host.filter(|_| plan.kind != ProxyKind::Sidecar).cloned(),
-                destination: destination.clone(),
-            }));
-        };
         for chain in &listener.filter_chains {
+            let mut add = |host: Option<&Str>, destination: Option<&FlowEnd>| {
+                all.extend(destination.map(|destination| Entrance {
+                    address: listener.address.clone(),
+                    host: host.filter(|_| plan.kind != ProxyKind::Sidecar).cloned(),
+                    destination: destination.clone(),
+                    port: destinations.ports.get(&chain.stat_prefix).cloned(),
+                }));
+            };
             let own = destinations.chains.get(&chain.stat_prefix);
             match &chain.forwarding {
                 Forwarding::Http(http) if own.is_none() => {
@@ -84,10 +86,11 @@ fn entrances(plan: &Plan) -> BTreeSet<Entrance> {
     all
 }
 
-fn calls_to<'t>(traffic: &'t Traffic, to: &'t FlowEnd) -> impl Iterator<Item = &'t Flow> {
+fn calls_to<'t>(traffic: &'t Traffic, to: &'t Entrance) -> impl Iterator<Item = &'t Flow> {
     traffic.flows.iter().filter(move |flow| {
         flow.key.direction == Direction::Outbound
-            && flow.key.destination.as_ref().is_some_and(|it| it.matches(to))
+            && flow.key.destination.as_ref().is_some_and(|it| it.matches(&to.destination))
+            && flow.key.port == to.port
     })
 }
 
@@ -104,8 +107,8 @@ impl Listeners {
         };
         self.losses.retain(|loss| is_lost(&loss.entrance));
         for entrance in former.into_iter().filter(is_lost) {
-            let had_calls = calls_to(traffic, &entrance.destination)
-                .any(|flow| flow.recent.failed() < flow.recent.calls);
+            let had_calls =
+                calls_to(traffic, &entrance).any(|flow| flow.recent.failed() < flow.recent.calls);
             if had_calls && self.losses.len() < MAX_LOSSES {
                 self.losses.push(Loss { entrance, at: now });
             }
@@ -121,7 +124,7 @@ impl Listeners {
         self.losses.retain(|loss| {
             let age = now.saturating_sub(loss.at);
             let is_later = |flow: &Flow| flow.last_call_age.saturating_add(REPORT_DELAY) < age;
-            age < RETENTION && !calls_to(traffic, &loss.entrance.destination).any(is_later)
+            age < RETENTION && !calls_to(traffic, &loss.entrance).any(is_later)
         });
     }
 
@@ -132,7 +135,7 @@ impl Listeners {
                 && flow.last_call_age < CURRENT_AGE
         });
         let describe = |loss: &Loss| {
-            let Entrance { address, host, destination } = &loss.entrance;
+            let Entrance { address, host, destination, port } = &loss.entrance;
             let (lost, effect) = match host.as_ref().filter(|_| self.addresses.contains(address)) {
                 Some(_) if !has_unrouted => return None,
                 Some(host) => (
@@ -144,10 +147,10 @@ impl Listeners {
                     "Calls to that address are refused before a proxy can report them.",
                 ),
             };
-            let moved = self
-                .entrances
-                .iter()
-                .find(|it| it.destination == *destination && it.address != *address);
+            let moved = self.entrances.iter().find(|it| {
+                it.destination == *destination && it.port == *port && it.address != *address
+            });
+            let destination = troubleshoot::ports::label(destination, port.as_deref());
             let moved = moved.map(|it| {
                 format!("It now listens for {destination} at {}, and gets no calls.", it.address)
             });
@@ -237,6 +240,7 @@ mod tests {
                 max_rate: None,
                 required_names: Vec::new(),
                 forwarding: Forwarding::Tcp { cluster: "db".into(), idle_timeout: None },
+                port: None,
             }],
             handshake_timeout: Duration::ZERO,
             balances_connections: false,
@@ -247,7 +251,7 @@ mod tests {
     }
 
     fn called(destination: Option<FlowEnd>, last_call_age: Duration) -> Traffic {
-        let key = FlowKey { direction: Direction::Outbound, source: None, destination };
+        let key = FlowKey { direction: Direction::Outbound, source: None, destination, port: None };
         let recent = Counts { calls: 1, ..Counts::default() };
         let flow = Flow { recent, last_call_age, ..Flow::new(key, false) };
         Traffic { flows: vec![flow], is_truncated: false }
@@ -288,8 +292,12 @@ mod tests {
 
     #[test]
     fn removed_route_is_reported_only_while_requests_match_none() {
-        let route =
-            Entrance { address: address(9200), host: Some("a.example".into()), destination: db() };
+        let route = Entrance {
+            address: address(9200),
+            host: Some("a.example".into()),
+            destination: db(),
+            port: None,
+        };
         let mut listeners = Listeners { entrances: [route].into(), ..Listeners::default() };
         listeners.update(&listening(&[9200]), &called(Some(db()), Duration::ZERO), Duration::ZERO);
         assert!(summaries(&mut listeners, &Traffic::default(), LATER).is_empty());

@@ -97,7 +97,12 @@ async fn calls_of_the_last_minute_outlast_an_exit_and_a_deregistration() {
             let plan =
                 Plan { destinations: Some(mesh::plan::Destinations::default()), ..plan(&[]) };
             stream.observe(&Update { plan: Some(plan.into()), ..Update::default() });
-            let key = FlowKey { direction: Direction::Outbound, source: None, destination: None };
+            let key = FlowKey {
+                direction: Direction::Outbound,
+                source: None,
+                destination: None,
+                port: None,
+            };
             let mut batch = Batch::new(key, true);
             batch.add(1, None, None);
             board.record_traffic(
@@ -283,7 +288,8 @@ async fn only_the_changed_proxies_of_other_nodes_are_read_again() {
     tokio::time::advance(board.catalog_deadline().unwrap() - Instant::now()).await;
     assert_eq!(changes(), ["a Pending"]);
 
-    let flow = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+    let flow =
+        FlowKey { direction: Direction::Inbound, source: None, destination: None, port: None };
     let mut batch = Batch::new(flow, true);
     batch.add(1, None, None);
     for expected in [1, 0] {
@@ -326,8 +332,10 @@ async fn flows_of_all_proxies_are_bounded_and_only_the_largest_windows_shrink() 
         let end =
             Some(FlowEnd::new(&format!("{number}{long}").as_str().into(), &long, &long, &long));
         let direction = traffic::Direction::Inbound;
-        let mut batch =
-            Batch::new(FlowKey { direction, source: end.clone(), destination: end }, true);
+        let mut batch = Batch::new(
+            FlowKey { direction, source: end.clone(), destination: end, port: None },
+            true,
+        );
         batch.add(1, None, None);
         batch
     };
@@ -423,7 +431,8 @@ async fn retired_process_reports_only_calls_and_removals() {
     retired.observe(&Update { plan: Some(Arc::new(plan)), ..Update::default() });
     retired.report(Delivery::Failed(Outcome::critical("broken".to_owned())));
     assert_eq!([enforce(2, 4), enforce(2, 6)], [Some(4), Some(5)]);
-    let key = FlowKey { direction: Direction::Outbound, source: None, destination: None };
+    let key =
+        FlowKey { direction: Direction::Outbound, source: None, destination: None, port: None };
     let report = Report { batches: vec![Batch::new(key, false)], ..Report::default() };
     assert!(board.record_traffic(&ProxyKey::Local(id()), Some(2), report));
     assert!(board.records.lock().by_proxy[&ProxyKey::Local(id())].upstream_use.is_called());

@@ -22,8 +22,11 @@ pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(9);
 /// Returns `true` for the failures of an upstream or a backend that has since been corrected or
 /// removed. No later call can show that repair, because none goes to that destination.
 fn is_obsolete(flow: &Flow, destinations: &Destinations) -> bool {
-    let Destinations { chains, hosts, clusters } = destinations;
-    let mut current = chains.values().chain(hosts.values()).chain(clusters.values());
+    let Destinations { chains, hosts, clusters, ports } = destinations;
+    let port = flow.key.port.as_ref();
+    let chains = chains.iter().filter(|(prefix, _)| ports.get(*prefix) == port).map(|(_, to)| to);
+    let routes = hosts.values().chain(clusters.values()).filter(|_| port.is_none());
+    let mut current = chains.chain(routes);
     flow.key.direction == Direction::Outbound
         && flow.latest.failed() > 0
         && flow.key.destination.as_ref().is_some_and(|old| !current.any(|it| it.matches(old)))
@@ -171,11 +174,14 @@ mod tests {
             (Direction::Outbound, "east", 1, false),
             (Direction::Inbound, "", 1, false),
         ] {
-            let key = FlowKey { direction, source: None, destination: Some(end(peer)) };
+            let key = FlowKey { direction, source: None, destination: Some(end(peer)), port: None };
             let failures = [(Reason::NoHealthyEndpoint, failed)].into();
             let latest = Counts { calls: 1, failures, ..Counts::default() };
             let flow = Flow { latest, ..Flow::new(key, false) };
             assert_eq!(is_obsolete(&flow, &destinations), expected, "{flow:?}");
+            let key = FlowKey { port: Some("former".into()), ..flow.key.clone() };
+            let is_failing = direction == Direction::Outbound && failed > 0;
+            assert_eq!(is_obsolete(&Flow { key, ..flow }, &destinations), is_failing);
         }
     }
 }

@@ -152,6 +152,7 @@ mod tests {
             max_rate: None,
             required_names: Vec::new(),
             forwarding: Forwarding::Tcp { cluster: "app".into(), idle_timeout: None },
+            port: None,
         };
         let listener = Listener {
             name: "public".into(),
@@ -171,7 +172,12 @@ mod tests {
                 let source = Some(FlowEnd::new(&peer.into(), "default", "default", "web"));
                 let destination =
                     Some(FlowEnd::new(&PeerName::local(), "default", "default", service));
-                let key = FlowKey { direction: traffic::Direction::Inbound, source, destination };
+                let key = FlowKey {
+                    direction: traffic::Direction::Inbound,
+                    source,
+                    destination,
+                    port: None,
+                };
                 Batch { sent_bytes: 5, ..Batch::new(key, false) }
             },
         );

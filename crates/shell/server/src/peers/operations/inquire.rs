@@ -73,12 +73,19 @@ impl InquireOfPeer {
     }
 
     fn is_about_known_call(&self, peerings: &PeeringManager) -> bool {
-        let Inquiry { source, destination, .. } = &self.inquiry;
+        let Inquiry { source, destination, port, .. } = &self.inquiry;
         let from = folded_end(&PeerName::local(), &self.partition, &source.namespace, &source.name);
         let to = folded_end(&self.peer, &self.partition, &destination.namespace, &destination.name);
         let store = peerings.replica.store();
         let datacenter = &peerings.replica.options().datacenter;
-        is_known_call(&Reader::new(&store), &*peerings.leader_view(), datacenter, &from, &to)
+        is_known_call(
+            &Reader::new(&store),
+            &*peerings.leader_view(),
+            datacenter,
+            &from,
+            &to,
+            port.as_deref(),
+        )
     }
 }
 

@@ -196,6 +196,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(troubleshoot::destination::DestinationQuery {
         source: model::intention::Caller { peer: "".into(), service: destination.clone() },
         destination,
+        port: None,
         datacenter: "dc1".into(),
         default: mesh::DefaultPolicy::Explicit(false),
     });

@@ -3,7 +3,8 @@
 //! `dagre` assigns the layers, breaks cycles, reduces crossings and keeps other cards out of a box.
 //! Peer boxes need compound graphs, which `layout-rs` and `rust-sugiyama` do not support.
 //! This module adds space for the headings of the boxes, and turns each route into a curve that
-//! bends only between columns, so that it crosses no card. Lengths are in CSS pixels.
+//! bends only between columns, so that it crosses no card and no label.
+//! Lengths are in CSS pixels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,8 @@ use dagre::{
 
 const CARD_WIDTH: i32 = 148;
 const CARD_HEIGHT: i32 = 56;
-const LABEL_WIDTH: i32 = 116;
+/// Width of an edge's label. The style sheet keeps the text within it.
+const LABEL_WIDTH: i32 = 136;
 /// Height of an edge's label. The edge runs through its center.
 const LABEL_HEIGHT: i32 = 52;
 const HEADING_HEIGHT: i32 = 36;
@@ -163,7 +165,7 @@ fn layered(
         rankdir: RankDir::LR,
         nodesep: 12.0,
         edgesep: PITCH.into(),
-        ranksep: 52.0,
+        ranksep: 60.0,
         tie_keep_first: true,
         ..LayoutOptions::default()
     };
@@ -195,8 +197,8 @@ fn routes<'a>(
     cards: &BTreeMap<&str, Rect>,
     paths: &BTreeMap<Ends<'a>, Path>,
 ) -> Option<BTreeMap<Ends<'a>, Route>> {
-    // The length of the straight part in each column. An edge may bend at the ends of its label.
-    let labels = paths.values().map(|it| (it.label.center().0, LABEL_WIDTH - 28));
+    // The length of the straight part in each column.
+    let labels = paths.values().map(|it| (it.label.center().0, LABEL_WIDTH));
     let widths: BTreeMap<i32, i32> =
         labels.chain(cards.values().map(|it| (it.center().0, CARD_WIDTH))).collect();
     // The edges at each side of a card end in the order of their next points, so they do not cross.
@@ -249,7 +251,7 @@ fn self_loop(card: Rect) -> Route {
     Route {
         line: format!("M{right} {top}v-{}q0-8-8-8H{}q-8 0-8 8V{}", rise - 8, left + 8, top - 8),
         arrow: format!("M{left} {top}l-4-{ARROW_LENGTH}h8z"),
-        label: Rect::around((card.center().0, top - rise), LABEL_WIDTH, LABEL_HEIGHT),
+        label: Rect::around((card.center().0, top - rise), right - left - 2, LABEL_HEIGHT),
     }
 }
 
@@ -266,17 +268,79 @@ mod tests {
         both.width < a.width + b.width && both.height < a.height + b.height
     }
 
+    /// Returns points along a route's line. A quarter circle is taken as its enclosing corner.
+    fn points(line: &str) -> Vec<(f64, f64)> {
+        let mut at = (0.0, 0.0);
+        let mut found = Vec::new();
+        let arguments = line.split(char::is_alphabetic).skip(1);
+        for (command, text) in line.matches(char::is_alphabetic).zip(arguments) {
+            let text = text.replace('-', " -");
+            let numbers: Vec<f64> = text.split_whitespace().map(|it| it.parse().unwrap()).collect();
+            let (x, y) = at;
+            let curve = match (command, &*numbers) {
+                ("M", &[x, y]) => [(x, y); 4],
+                ("C", &[x1, y1, x2, y2, x3, y3]) => [at, (x1, y1), (x2, y2), (x3, y3)],
+                ("H", &[to]) => [at, at, (to, y), (to, y)],
+                ("V", &[to]) => [at, at, (x, to), (x, to)],
+                ("v", &[by]) => [at, at, (x, y + by), (x, y + by)],
+                ("q", &[x1, y1, x2, y2]) => {
+                    [at, (x + x1, y + y1), (x + x1, y + y1), (x + x2, y + y2)]
+                }
+                other => panic!("unknown command {other:?} in {line}"),
+            };
+            found.extend((0..=64).map(|step| {
+                let t = f64::from(step) / 64.0;
+                let u = 1.0 - t;
+                let weights = [u * u * u, 3.0 * u * u * t, 3.0 * u * t * t, t * t * t];
+                let terms = curve.into_iter().zip(weights);
+                terms.fold((0.0, 0.0), |sum, ((x, y), it)| (sum.0 + x * it, sum.1 + y * it))
+            }));
+            at = curve[3];
+        }
+        found
+    }
+
+    /// Returns `true` if a point is inside `area` by more than the error of rounding.
+    fn contains(area: Rect, (x, y): (f64, f64)) -> bool {
+        let within = |at: f64, start: i32, length: i32| {
+            at > f64::from(start + 1) && at < f64::from(start + length - 1)
+        };
+        within(x, area.x, area.width) && within(y, area.y, area.height)
+    }
+
+    fn graphs() -> impl Strategy<Value = BTreeSet<Ends<'static>>> {
+        let edge = (select(&IDS[..6]), select(IDS), any::<bool>());
+        btree_set(edge.prop_map(|(a, b, flip)| if flip { (b, a) } else { (a, b) }), 1..=MAX_EDGES)
+    }
+
+    fn nodes_of<'a>(edges: &BTreeSet<Ends<'a>>) -> BTreeMap<&'a str, Option<&'a str>> {
+        let ids = edges.iter().flat_map(|it| [it.0, it.1]);
+        ids.map(|id| (id, id.split_once('/').map(|it| it.0))).collect()
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
 
         #[test]
-        fn every_edge_is_routed_and_a_box_holds_only_its_own_cards(
-            edges in btree_set((select(&IDS[..6]), select(IDS), any::<bool>()), 1..=MAX_EDGES),
-        ) {
-            let edges: BTreeSet<_> =
-                edges.into_iter().map(|(a, b, flip)| if flip { (b, a) } else { (a, b) }).collect();
-            let ids = edges.iter().flat_map(|it| [it.0, it.1]);
-            let nodes = ids.map(|id| (id, id.split_once('/').map(|it| it.0))).collect();
+        fn only_its_own_edge_enters_a_label_and_only_between_its_lines(edges in graphs()) {
+            let layout = Layout::new(&nodes_of(&edges), &edges).unwrap();
+            for (ends, route) in &layout.routes {
+                let line = points(&route.line);
+                prop_assert!(line.iter().any(|it| contains(route.label, *it)), "{ends:?}");
+                for (owner, Route { label, .. }) in &layout.routes {
+                    let is_between_lines =
+                        |y: f64| owner == ends && (y - f64::from(label.center().1)).abs() <= 1.0;
+                    let mut inside = line.iter().filter(|it| contains(*label, **it));
+                    let stray = inside.find(|it| !is_between_lines(it.1));
+                    prop_assert!(stray.is_none(), "{ends:?} crosses {owner:?} at {stray:?}");
+                    prop_assert!(owner == ends || !overlap(label.padded(-1), route.label));
+                }
+            }
+        }
+
+        #[test]
+        fn every_edge_is_routed_and_a_box_holds_only_its_own_cards(edges in graphs()) {
+            let nodes = nodes_of(&edges);
             let layout = Layout::new(&nodes, &edges).unwrap();
             prop_assert!(layout.routes.keys().eq(&edges));
             for (id, card) in &layout.cards {

@@ -157,6 +157,9 @@ async fn circumstances(
             facts.gateway_faults = findings.filter(|it| it.is_broken()).collect();
         }
     }
+    if error == UpstreamError::UnknownPort {
+        facts.proxies = tracer.instances(target, true).await?;
+    }
     if error == UpstreamError::Unhealthy && endpoints::is_only_passing(member) {
         facts.instances = tracer.instances(target, false).await?;
     }
@@ -271,9 +274,10 @@ async fn handshake(tracer: &Tracer<'_>, plan: &Plan, member: &Member) -> Result<
     let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
     let is_http2 = matches!(member.cluster.protocol, Protocol::Http2 | Protocol::Grpc);
     let alpn: &[&[u8]] = if is_http2 { &[b"h2"] } else { &[] };
-    let options = TlsOptions { parameters, alpn, ..TlsOptions::default() };
+    let port = member.cluster.port.clone();
+    let options = TlsOptions { parameters, alpn, port: port.clone(), ..TlsOptions::default() };
     let config = ServiceIdentity::new(&leaf.chain_pem, &leaf.private_key)
         .and_then(|own| own.client_config_with(bundle, spiffe_ids, &options))
         .map_err(|error| error.to_string())?;
-    Ok(Handshake { config, server_name: pki::sni(sni), is_http2, timeout: TIMEOUT })
+    Ok(Handshake { config, server_name: pki::sni(sni), is_http2, port, timeout: TIMEOUT })
 }

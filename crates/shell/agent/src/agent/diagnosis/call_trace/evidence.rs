@@ -16,9 +16,10 @@ use troubleshoot::{
         request,
         source::MAX_SIDECARS,
     },
-    pairs::{Settings, TrafficQuery},
+    pairs::{PairTraffic, Settings, TrafficQuery},
     proxies::ProxyStatusQuery,
     report::Status,
+    topology::ROUTING_KINDS,
     traffic::is_prediction,
 };
 
@@ -78,17 +79,21 @@ pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
 
 /// Returns `true` if the pair is broken for the servers, which also know its last hour.
 async fn is_broken_by_history(tracer: &mut Tracer<'_>) -> bool {
+    let pairs = recent_pairs(tracer).await;
+    pairs.iter().any(|pair| pair.port == tracer.request.port && pair.status == Status::Broken)
+}
+
+/// Returns the servers' verdict on each port of the traced pair that has recent calls.
+pub(super) async fn recent_pairs(tracer: &mut Tracer<'_>) -> Vec<PairTraffic> {
     let request = tracer.request;
     let query = TrafficQuery {
         partition: request.destination.service.tenancy.partition.clone(),
         datacenter: tracer.agent.startup_config().node.datacenter.as_str().into(),
         source: request.source_target().flow_end().to_string().into(),
         destination: request.destination.flow_end().to_string().into(),
-        only_failing: true,
         ..TrafficQuery::default()
     };
-    let list = tracer.try_read(&query).await.unwrap_or_default();
-    list.pairs.iter().any(|pair| pair.status == Status::Broken)
+    tracer.try_read(&query).await.unwrap_or_default().pairs
 }
 
 async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
@@ -109,6 +114,7 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
     };
     let names = path.upstreams.iter().chain([&request.destination]);
     let ends: Vec<FlowEnd> = names.filter(|it| tracer.may_read(it)).map(Target::flow_end).collect();
+    let is_traced = |flow: &Flow| flow.key.port == request.port && leads_to(flow, &ends);
     let own = tracer.agent.local().node();
     for row in &path.proxies {
         let id = row.service.effective_id();
@@ -134,7 +140,7 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
             if row.service.kind != ServiceKind::ConnectProxy {
                 evidence.at_gateway.push(flow.clone());
             }
-            if leads_to(&flow, &ends) {
+            if is_traced(&flow) {
                 evidence.outbound.push((flow, name.clone()));
             }
         }
@@ -154,8 +160,7 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
         }
         let name = format!("{} on node {}", report.id, report.node);
         let flows = report.traffic.iter().flat_map(|it| &it.flows);
-        let flows =
-            flows.filter(|it| it.key.direction == Direction::Outbound && leads_to(it, &ends));
+        let flows = flows.filter(|it| it.key.direction == Direction::Outbound && is_traced(it));
         evidence.outbound.extend(flows.map(|flow| (flow.clone(), name.clone())));
     }
     for observed in tracer.destinations.values() {
@@ -198,7 +203,8 @@ async fn settings(tracer: &mut Tracer<'_>) -> Settings {
     let mut targets = tracer.path.upstreams.clone();
     targets.extend(tracer.destinations.keys().chain([&request.destination]).cloned());
     let local = targets.iter().filter(|it| it.is_local()).map(|it| &it.service);
-    let queries = Settings::queries(source, local);
+    let mut queries = Settings::queries(source, local);
+    queries.retain(|it| request.port.is_none() || !ROUTING_KINDS.contains(&&*it.kind));
     let mut entries = Vec::new();
     for query in queries {
         entries.extend(tracer.try_read(&query).await.ok().flatten());

@@ -11,7 +11,7 @@ use connector::{
 };
 use futures_util::future::join_all;
 use mesh::HostPort;
-use model::connect::SpiffeId;
+use model::{Str, connect::SpiffeId};
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -38,6 +38,8 @@ pub(super) struct Handshake {
     pub(super) server_name: ServerName<'static>,
     /// A built-in proxy passes on the caller's HTTP version, which the application may not speak.
     pub(super) is_http2: bool,
+    /// The port that `config` offers, and that the server must select.
+    pub(super) port: Option<Str>,
     pub(super) timeout: Duration,
 }
 
@@ -81,13 +83,24 @@ async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Option<Outco
 
 async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshake) -> Outcome {
     let connector = TlsConnector::from(Arc::clone(&tls.config));
-    let mut stream =
-        match timeout(tls.timeout, connector.connect(tls.server_name.clone(), socket)).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return classify(&error).unwrap_or(Outcome::NoHandshake),
-            Err(_) => return Outcome::NoHandshake,
-        };
+    let rejected = |error: &io::Error| {
+        tls.port.clone().filter(|_| pki::is_unknown_port(error)).map(Outcome::PortRefused)
+    };
+    let mut stream = match timeout(tls.timeout, connector.connect(tls.server_name.clone(), socket))
+        .await
+    {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) => {
+            return rejected(&error).or_else(|| classify(&error)).unwrap_or(Outcome::NoHandshake);
+        }
+        Err(_) => return Outcome::NoHandshake,
+    };
     let uri = stream.get_ref().1.peer_certificates().and_then(pki::leaf_uri);
+    let protocol = stream.get_ref().1.alpn_protocol();
+    // A server that ignores the port would pass a request on to its default port.
+    if let Some(port) = tls.port.as_ref().filter(|it| pki::require_port(it, protocol).is_err()) {
+        return Outcome::PortRefused(port.clone());
+    }
     let outcome = match uri.as_deref().and_then(SpiffeId::parse) {
         Some(SpiffeId::MeshGateway(_)) if tls.is_http2 => {
             Box::pin(request_http2(&mut stream)).await
@@ -211,6 +224,7 @@ mod tests {
             config: Arc::new(config.with_no_client_auth()),
             server_name: pki::sni("api.test"),
             is_http2: false,
+            port: None,
             timeout: TIMEOUT,
         }
     }
@@ -229,6 +243,15 @@ mod tests {
         assert!(matches!(http, Outcome::InvalidHandshake(_)), "{http:?}");
         let unknown_ca = [21, 3, 3, 0, 2, 2, 48];
         assert_eq!(outcome_of(&unknown_ca).await, Outcome::Alert("UnknownCA".to_owned()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn alert_about_the_protocol_is_a_refused_port() {
+        let (client, mut server) = duplex(1 << 16);
+        let no_application_protocol = [21, 3, 3, 0, 2, 2, 120];
+        server.write_all(&no_application_protocol).await.unwrap();
+        let tls = Handshake { port: Some("grpc".into()), ..handshake() };
+        assert_eq!(Box::pin(shake_hands(client, &tls)).await, Outcome::PortRefused("grpc".into()));
     }
 
     #[tokio::test(start_paused = true)]

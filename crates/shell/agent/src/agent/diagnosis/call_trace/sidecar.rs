@@ -1,6 +1,6 @@
 //! The hops from the source's registration to the upstream of each of its sidecars.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use futures_util::future::join_all;
 use mesh::{
@@ -9,7 +9,7 @@ use mesh::{
     planner::{Implementation, PlanError, PlanQuery, ProxyRef},
 };
 use model::{
-    CheckServiceNode, ServiceKind, Tenancy,
+    CheckServiceNode, ServiceKind, Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
     agent::ScopedId,
     catalog::SIDECAR_SUFFIX,
@@ -27,7 +27,7 @@ use troubleshoot::{
         route::{self, Branch},
         sidecar::{self, Liveness, SidecarFacts},
         source::{self, Next, SourceFacts},
-        upstream::UpstreamFacts,
+        upstream::{UpstreamFacts, declared_ports},
     },
     proxies::{ProxyReport, ProxyStatusQuery, local_findings},
     report::{Code, Finding},
@@ -36,7 +36,7 @@ use troubleshoot::{
 use super::{
     FOREIGN_TOKEN,
     branch::{self, Origin},
-    dns, listener, probe,
+    dns, evidence, listener, probe,
     tracer::Tracer,
 };
 
@@ -151,16 +151,23 @@ async fn trace_sidecar(
     let known = [std::slice::from_ref(destination), &routing.targets].concat();
     let row = sidecar.row;
     let virtual_ip = routing.virtual_ip;
-    let facts = UpstreamFacts { sidecar: row, plan: &plan, destination, known: &known, virtual_ip };
+    let port = tracer.request.port.as_deref();
+    let facts =
+        UpstreamFacts { sidecar: row, plan: &plan, destination, port, known: &known, virtual_ip };
     let is_gateway = plan.kind != ProxyKind::Sidecar;
     let routes = GatewayFacts { plan: &plan, destination, known: &known };
-    let found = if is_gateway { routes.find() } else { facts.find() };
+    // The routes of a gateway name no port.
+    let found = if is_gateway { routes.find().filter(|_| port.is_none()) } else { facts.find() };
     let rejection = found.as_ref().zip(status).and_then(|(found, status)| found.rejection(status));
     findings.retain(|finding| rejection.is_none() || finding.code != Code::ProxyRejected);
     tracer.trail.extend(findings.into_iter().chain(rejection))?;
     let Some(found) = found else {
         // A misspelled peer would otherwise be reported as a missing upstream.
         tracer.check_peering(destination).await?;
+        if let Some(port) = port {
+            let proxies = tracer.instances(destination, true).await?;
+            return tracer.trail.push(facts.missing_port(port, &proxies));
+        }
         if is_gateway {
             let finding = routes.missing(sees_all_routes(tracer));
             return tracer.trail.push(finding);
@@ -235,12 +242,7 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
         return Ok(Next::Destination { follows_chain: true });
     }
     let instances = tracer.instances(&source, false).await?;
-    let mut proxies = tracer.instances(&source, true).await?;
-    // The catalog may lack a registration of this agent, or have an outdated one.
-    for own in own_sidecars(tracer, &source) {
-        proxies.retain(|it| it.node.node != own.node.node || it.service.id != own.service.id);
-        proxies.push(own);
-    }
+    let proxies = source_proxies(tracer, &source).await?;
     let mut sidecar = source.clone();
     sidecar.service.name = format!("{}{SIDECAR_SUFFIX}", source.service.name).into();
     // Results never tell an anonymous caller that they were filtered.
@@ -265,6 +267,33 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
     let (findings, next) = source::check(request, tracer.vantage(), facts);
     tracer.trail.extend(findings)?;
     Ok(next)
+}
+
+/// Returns the ports that the source calls at the destination: those of its upstreams or, for a
+/// source at a peer, the default one and those with recent calls.
+pub(super) async fn called_ports(tracer: &mut Tracer<'_>) -> BTreeSet<Option<Str>> {
+    let request = tracer.request;
+    if !request.source_peer.is_empty() {
+        let pairs = evidence::recent_pairs(tracer).await;
+        return pairs.into_iter().map(|pair| pair.port).chain([None]).collect();
+    }
+    let source = request.source_target();
+    let mut sidecars = source_proxies(tracer, &source).await.unwrap_or_default();
+    sidecars.retain(|it| request.node.is_empty() || it.node.node.matches_ascii(&request.node));
+    declared_ports(&sidecars, &request.destination)
+}
+
+async fn source_proxies(
+    tracer: &mut Tracer<'_>,
+    source: &Target,
+) -> Result<Vec<CheckServiceNode>, Stopped> {
+    let mut proxies = tracer.instances(source, true).await?;
+    // The catalog may lack a registration of this agent, or have an outdated one.
+    for own in own_sidecars(tracer, source) {
+        proxies.retain(|it| it.node.node != own.node.node || it.service.id != own.service.id);
+        proxies.push(own);
+    }
+    Ok(proxies)
 }
 
 /// Returns the source's sidecars that are registered with this agent and that the token may read.
@@ -292,6 +321,9 @@ async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     let tenancy = &destination.service.tenancy;
     let name = &destination.service.name;
     let mut routing = Routing::default();
+    if tracer.request.port.is_some() {
+        return routing;
+    }
     let scope = destination.scope();
     let namespace = tenancy.namespace.clone();
     let address = VirtualAddressGet { scope, namespace, service: name.clone() };

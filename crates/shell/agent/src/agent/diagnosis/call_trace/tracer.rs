@@ -232,9 +232,14 @@ impl<'t> Tracer<'t> {
     }
 
     fn subject(&self, target: &Target) -> Subject {
-        let CallRequest { source, source_peer, .. } = self.request;
+        let CallRequest { source, source_peer, port, .. } = self.request;
         let source = intention::Caller { peer: source_peer.into(), service: source.clone() };
-        Subject { source, destination: target.service.clone(), peer: target.peer.clone() }
+        Subject {
+            source,
+            destination: target.service.clone(),
+            peer: target.peer.clone(),
+            port: port.clone(),
+        }
     }
 
     /// Returns the tunnels of a peering that has any, if the token has `peering:read`.
@@ -277,17 +282,8 @@ impl<'t> Tracer<'t> {
         if let Some(observed) = self.destinations.get(target) {
             return observed.findings.clone();
         }
-        let source = self.subject(target).source;
-        let peer = (!target.is_local()).then_some(&*target.peer);
-        let observed = destination::observe(
-            self.agent,
-            self.caller,
-            &source,
-            &target.service,
-            peer,
-            self.may_dial,
-        );
-        let observed = observed.await;
+        let subject = self.subject(target);
+        let observed = destination::observe(self.agent, self.caller, subject, self.may_dial).await;
         let hops = observed.findings.clone();
         self.destinations.insert(target.clone(), observed);
         hops

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, join_all};
 use mesh::DefaultPolicy;
 use model::{
     Caller, NodeName, PeerName, PeeringState, Scope, Str, Tenancy,
-    intention::Service,
+    member::tag,
     mesh::traffic::FlowEnd,
     peering::{Diagnosis, StoredPeering},
 };
@@ -26,6 +26,7 @@ use troubleshoot::{
     call::{CallRequest, Target},
     changes::Requester,
     cluster::{FailingCall, dataplanes, list_names, one_line},
+    destination::Subject,
     doctor::{harm, unreported},
     pairs::{TrafficList, TrafficQuery},
     peerings::PeeringFault,
@@ -275,7 +276,8 @@ impl Survey<'_> {
                 facts = self.read().await?;
             }
             let Facts { mut proxies, traffic, unobserved, withheld } = facts;
-            let Unobserved { calls: predicted, mut declared, usage, is_partial } = unobserved;
+            let Unobserved { calls: predicted, mut declared, usage, caller_headers, is_partial } =
+                unobserved;
             let now = self.agent.cluster().now();
             let mut calls = merge_calls(&traffic, predicted);
             let sees = |end: &FlowEnd| self.viewer.sees_service(end);
@@ -291,6 +293,7 @@ impl Survey<'_> {
             let mut causes = Causes::new(&proxies, &support, calls, now);
             let mut gaps = Vec::from_iter(gap(&causes, &traffic, &proxies, is_partial));
             gaps.extend(withheld);
+            gaps.extend(caller_headers.finding(&nodes_without_caller_header(self.agent), sees));
             if self.viewer.confined().is_some() {
                 // The leader's own finding counts the proxies of all partitions.
                 gaps.extend(dataplanes::findings(&proxies, now));
@@ -405,14 +408,21 @@ fn reporting_nodes(agent: &Agent) -> BTreeSet<NodeName> {
     ours.map(|it| NodeName::of(&it.name).folded()).collect()
 }
 
+fn nodes_without_caller_header(agent: &Agent) -> BTreeSet<NodeName> {
+    let members = agent.pool().members();
+    let unaware = members.values().filter(|it| it.tag(tag::CALLER_HEADER).is_none());
+    unaware.map(|it| NodeName::of(&it.name).folded()).collect()
+}
+
 /// Returns the failing pairs, followed by the `predicted` failures of other pairs.
 fn merge_calls(traffic: &TrafficList, predicted: Vec<Call>) -> Vec<Call> {
     let mut calls = Vec::new();
     // A proxy reports a call under the name of its upstream, wherever that leads. The peer is
     // known only if all of the upstream's targets without an endpoint are there.
     let mut routes = BTreeMap::new();
+    let ends = |call: &Call| ((call.source.clone(), call.destination.clone()), call.port.clone());
     for call in &predicted {
-        let entry = routes.entry((call.source.clone(), call.destination.clone()));
+        let entry = routes.entry(ends(call));
         let peer = entry.or_insert_with(|| call.routed_to.clone());
         if *peer != call.routed_to {
             *peer = None;
@@ -425,19 +435,19 @@ fn merge_calls(traffic: &TrafficList, predicted: Vec<Call>) -> Vec<Call> {
         calls.push(Call {
             source,
             destination,
+            port: pair.port.clone(),
             finding,
             symptom: Some(pair.summary.clone()),
-            routed_to: routes.get(&pair.ends).cloned().flatten(),
+            routed_to: routes.get(&(pair.ends.clone(), pair.port.clone())).cloned().flatten(),
             is_unused: false,
         });
     }
-    let ends = |call: &Call| (call.source.clone(), call.destination.clone());
     let is_broken = |call: &&Call| call.finding.is_broken();
     let broken: BTreeSet<_> = calls.iter().filter(is_broken).map(ends).collect();
     let mut predicted: Vec<Call> =
         predicted.into_iter().filter(|call| !broken.contains(&ends(call))).collect();
     let seen = traffic.pairs.iter().filter(|pair| harm::confirms(pair));
-    let seen: BTreeSet<_> = seen.map(|pair| pair.ends.clone()).collect();
+    let seen: BTreeSet<_> = seen.map(|pair| (pair.ends.clone(), pair.port.clone())).collect();
     for call in &mut predicted {
         call.is_unused &= !seen.contains(&ends(call));
     }
@@ -489,21 +499,17 @@ fn stream_fault(row: &StoredPeering) -> Option<Finding> {
 }
 
 fn request(call: &Call) -> Option<CallRequest> {
-    let service = |end: &FlowEnd| {
-        let partition = end.partition.clone();
-        let namespace = end.service.namespace.clone();
-        Service { name: end.service.name.clone(), tenancy: Tenancy { partition, namespace } }
-    };
     let (source, destination) = call.source.as_ref().zip(call.destination.as_ref())?;
-    let target = Target { peer: destination.peer.clone(), service: service(destination) };
-    let source_peer = source.peer.clone().into();
-    Some(CallRequest { source_peer, ..CallRequest::new(service(source), target) })
+    let Subject { source, destination, peer, .. } = Subject::between(source, destination);
+    let request = CallRequest::new(source.service, Target { peer, service: destination });
+    Some(CallRequest { source_peer: source.peer.into(), port: call.port.clone(), ..request })
 }
 
 fn describe(call: &Call) -> FailingCall {
     FailingCall {
         source: call.source.as_ref().map(ToString::to_string),
         destination: call.destination.as_ref().map(ToString::to_string),
+        port: call.port.as_ref().map(ToString::to_string),
         status: call.finding.status,
         summary: call.symptom.clone().unwrap_or_else(|| call.finding.summary.clone()),
     }

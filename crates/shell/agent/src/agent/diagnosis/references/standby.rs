@@ -37,11 +37,13 @@ pub(crate) async fn fault(
         source: intention::Caller { peer: PeerName::local(), service: source.clone() },
         destination: target.service.clone(),
         peer: target.peer.clone(),
+        port: None,
     };
     let facts = if target.is_local() {
         let query = DestinationQuery {
             source: subject.source.clone(),
             destination: subject.destination.clone(),
+            port: None,
             datacenter: agent.startup_config().node.datacenter.as_str().into(),
             default: agent.proxy_configs().default_policy(),
         };
