@@ -7,7 +7,7 @@ import { expect } from "./expect.js";
 
 /**
  * Reads the chart with the pointer and the keyboard, also across a live update.
- * @param {import("./browser.js").Page} page The page of a pair whose calls began within the hour.
+ * @param {import("./browser.js").Page} page The page of a pair whose calls began within the last minutes.
  * @param {string} description The text of the change that `change` records.
  * @param {() => Promise<unknown>} change
  */
@@ -16,7 +16,7 @@ export async function checkChart(page, description, change) {
   const readout = (/** @type {RegExp | string} */ hasText) => page.locator(".readout", { hasText });
   await page.locator("#fresh[data-tone=ok]").waitFor();
   await page.locator("#chart-cursor").hover({ position: { x: 1, y: 50 } });
-  await expect(readout(/59 min ago\s+Rate: No data\s+Errors: No data/)).isVisible();
+  await expect(readout(/^\d min ago\s+Rate: /)).isVisible();
   await page.mouse.move(0, 0);
   await slider.press("End");
   await expect(readout(/Now\s+Rate: .* req\/s/)).isVisible();

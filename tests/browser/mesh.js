@@ -29,7 +29,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   await registerInMesh(first, "inventory", { Status: "critical" });
   await expect(callTo(page, "inventory").locator(".note", { hasText: "sidecar of inventory on node" })).isVisible();
   await seedMesh(first);
-  await expect(page.locator(".node", { hasText: "inventory" }).getByText("1 of 1")).isVisible();
+  await expect(page.locator(".drawing .node", { hasText: "inventory" }).getByText("1 of 1")).isVisible();
   assertNoPageErrors();
 });
 
@@ -64,7 +64,7 @@ function findLayoutDefects() {
       if (!box || y < box.top - 9 || y > box.bottom || x < box.left - 9 || x > box.right + 9) defects.push(`${edge.id} misses its card`);
     }
   }
-  const boxes = all(".graph :is(.node, .pill)").map((element) => ({ element, box: element.getBoundingClientRect() }));
+  const boxes = all(".drawing :is(.node, .pill)").map((element) => ({ element, box: element.getBoundingClientRect() }));
   for (const [index, { element, box }] of boxes.entries()) {
     const overlaps = (/** @type {DOMRect} */ other) => box.left < other.right && other.left < box.right && box.top < other.bottom && other.top < box.bottom;
     if (boxes.slice(index + 1).some((other) => overlaps(other.box))) defects.push(`${element.textContent} overlaps`);
@@ -95,6 +95,9 @@ test("a crowded graph with long and hostile names stays legible at every width",
   assert.equal(await page.locator("main img").count(), 0);
   await page.setViewportSize({ width: 360, height: 800 });
   assert.deepEqual(await findViolations(page), []);
+  // A phone shows every edge of the drawing, without scrolling sideways.
+  assert.equal(await page.locator(".branch:visible").count(), await page.locator(".edge").count());
+  assert.ok(await page.locator(".branches").evaluate((list) => list.scrollWidth <= list.clientWidth));
   const paths = ["topology", "services/inventory/topology", "services/inventory/routing", `services/${callers[0]}/instances/${Node}/${callers[0]}`, "proxies"];
   for (const path of paths) {
     await page.goto(first.page(path));

@@ -83,6 +83,12 @@ test("the overview shows the servers only to a token that may read them", async 
   await logIn(page, aclCluster);
   await page.getByRole("link", { name: "Overview" }).click();
   await expect(row(page, "server-03").getByText("OK", { exact: true })).isVisible();
+  assert.ok(await page.locator("#nav").evaluate((nav) => nav.scrollHeight <= nav.clientHeight), "every link is in view");
+  for (const height of [900, 640]) {
+    await page.setViewportSize({ width: 1440, height });
+    const button = await page.getByRole("button", { name: "Log out" }).boundingBox();
+    assert.ok(button && button.y + button.height <= height, `Log out is in view at a height of ${height} px`);
+  }
   assertNoPageErrors();
 });
 

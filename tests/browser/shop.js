@@ -1,4 +1,4 @@
-//! A running shop in three peered clusters, with calls in every state.
+//! A running shop in three peered clusters, with working calls and a failing one.
 
 import { aclCluster, first, second } from "./cluster.js";
 import { keepCalling, runMeshGateway, runService } from "./workload.js";
@@ -29,42 +29,21 @@ export async function runShop() {
   }
 
   await write(first, "proxy-defaults", "global", { MeshGateway: { Mode: "local" } });
-  for (const name of ["catalog", "checkout"]) await write(first, "service-defaults", name, { Protocol: "http" });
-  await write(first, "service-resolver", "inventory", { Failover: { "*": { Targets: [{ Peer: "us-east" }] } } });
-  const readOnly = [{ Action: "allow", HTTP: { Methods: ["GET"] } }];
-  for (const [name, Sources] of Object.entries({
-    catalog: [allow("eu-west", "storefront"), { Peer: "us-east", Name: "mobile-api", Permissions: readOnly }],
-    checkout: [allow("eu-west", "storefront"), allow("us-east", "mobile-api")],
-    inventory: [allow("eu-west", "warehouse")],
-    payments: [{ Peer: "us-east", Name: "reports", Action: "deny" }],
-  })) {
-    await write(first, "service-intentions", name, { Sources });
-  }
-  const both = ["eu-west", "us-east"];
-  await exportServices(first, { catalog: both, checkout: both, inventory: ["eu-west"], payments: ["us-east"] });
-  await runMeshGateway(first, "mesh-gateway-1");
-  await runMeshGateway(first, "mesh-gateway-2");
-  await runService(first, "catalog", { upstreams: [upstream("eu-west", "search")] });
-  await runService(first, "checkout", { upstreams: [upstream("", "inventory"), upstream("", "payments"), upstream("eu-west", "shipping")] });
-  await runService(first, "payments", { upstreams: [upstream("us-east", "fraud-check")] });
-  for (const ID of ["inventory-1", "inventory-2"]) await runService(first, "inventory", { ID });
-  await first.report("inventory-2", "fail");
+  for (const name of ["checkout", "inventory"]) await write(first, "service-defaults", name, { Protocol: "http" });
+  await write(first, "service-intentions", "checkout", { Sources: [allow("eu-west", "storefront")] });
+  await exportServices(first, { checkout: ["eu-west"] });
+  await runMeshGateway(first, "mesh-gateway");
+  await runService(first, "checkout", { upstreams: [upstream("", "inventory"), upstream("us-east", "payments")] });
+  await runService(first, "inventory");
+  await runService(first, "web", { upstreams: [upstream("", "checkout")] });
 
-  for (const [cluster, callers] of /** @type {const} */ ([
-    [second, { search: "catalog", shipping: "checkout" }],
-    [aclCluster, { "fraud-check": "payments", inventory: "checkout" }],
-  ])) {
-    for (const [name, caller] of Object.entries(callers)) {
-      await runService(cluster, name);
-      await write(cluster, "service-intentions", name, { Sources: [allow("dc1", caller)] });
-    }
-    await exportServices(cluster, Object.fromEntries(Object.keys(callers).map((name) => [name, ["dc1"]])));
-  }
-  await aclCluster.report("fraud-check", "fail");
+  await runService(aclCluster, "payments");
+  await write(aclCluster, "service-intentions", "payments", { Sources: [allow("dc1", "checkout")] });
+  await exportServices(aclCluster, { payments: ["dc1"] });
+  await aclCluster.report("payments", "fail");
 
-  await runService(first, "web", { upstreams: [upstream("", "catalog"), upstream("", "checkout")] });
-  await runService(second, "storefront", { upstreams: [upstream("dc1", "catalog"), upstream("dc1", "checkout")] });
+  await runService(second, "storefront", { upstreams: [upstream("dc1", "checkout")] });
   await second.waitFor("/v1/health/connect/checkout?peer=dc1&passing", (endpoints) => endpoints.length > 0);
-  const calls = { web: ["catalog", "checkout"], storefront: ["catalog", "checkout"], catalog: ["search"], checkout: ["inventory", "payments"], payments: ["fraud-check"] };
+  const calls = { web: ["checkout"], storefront: ["checkout"], checkout: ["inventory", "payments"] };
   for (const [source, destinations] of Object.entries(calls)) destinations.forEach((destination) => keepCalling(source, destination));
 }

@@ -7,6 +7,7 @@ import { close, closePages } from "./browser.js";
 afterEach(closePages);
 after(close);
 
+await import("./verdict.js");
 await import("./peering.js");
 await import("./keyboard.js");
 await import("./services.js");

@@ -34,11 +34,11 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   const importer = await open({ width: 360 });
   await exporter.goto(first.page("topology?filter=quotes"));
   await importer.goto(second.page("topology?filter=quotes"));
-  const edges = [importer.locator(".edge"), ...["broker", "ticker"].map((name) => exporter.locator(`.edge[data-from$="-${name}"]`))];
+  const edges = [importer.locator(".branch"), ...["broker", "ticker"].map((name) => exporter.locator(`.edge[data-from$="-${name}"]`))];
   const allShow = async (/** @type {string} */ state, /** @type {RegExp} */ hasText) => {
     for (const edge of edges) await expect(edge.and(edge.page().locator(`[data-state="${state}"]`, { hasText }))).isVisible();
   };
-  await expect(importer.locator('.edge[data-state="Warning"]', { hasText: "Denied" })).isVisible();
+  await expect(importer.locator('.branch[data-state="Warning"]', { hasText: "Denied" })).isVisible();
   await decide("allow");
   await allShow("OK", /No recent calls/);
   assert.equal(await exporter.locator(".edge .pill").count(), 0);
@@ -56,7 +56,7 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
 
   keepCalling("ticker", "quotes");
   keepCalling("broker", "quotes");
-  await expect(importer.locator(".edge", { hasText: /req\/s · [\d.]+ m?s/ })).isVisible();
+  await expect(importer.locator(".branch", { hasText: /req\/s · [\d.]+ m?s/ })).isVisible();
   await allShow("OK", /req\/s/);
   await configure("service-defaults", { Protocol: "http", LocalRequestTimeoutMs: 5 });
   await allShow("Broken", /Calls fail.*% fail/);
@@ -68,9 +68,9 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   await pages.goto(first.page("services"));
   await expect(row(pages, "quotes").getByText(/^Calls from .* fail$/)).isVisible();
   await pages.goto(first.page("services/quotes"));
-  await expect(pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("img", { name: /^Rate in the last hour.*no data for/ })).isVisible();
+  await expect(pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("img", { name: /^Rate in the last \d minutes: peak [^,]*$/ })).isVisible();
   assert.deepEqual(await findViolations(pages), []);
-  await pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("link", { name: /^Rate in the last hour/ }).click();
+  await pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("link", { name: /^Rate in the last/ }).click();
   await checkChart(pages, "service-resolver quotes created", () => configure("service-resolver", { ConnectTimeout: "7s" }));
   await configure("service-defaults", { Protocol: "http" });
   await allShow("OK", /req\/s/);

@@ -44,7 +44,7 @@ fn peering_that_opentofu_replaces_keeps_its_groups() {
     let export = ["services", "export", "-name=updates", "-consumer-peers=group:customers"];
     vendor.agent.cli_exits(&export, 0).unwrap();
 
-    let page = std::fs::read_to_string(project::path("docs/peering/groups.md")).unwrap();
+    let page = std::fs::read_to_string(project::path("docs/reference/peering.md")).unwrap();
     let example = page.split("```").find_map(|block| block.strip_prefix("terraform\n")).unwrap();
     let address = |cluster: &Cluster| format!("127.0.0.1:{}", cluster.agent.spec.http_port);
     let example = example

@@ -42,7 +42,7 @@
 
 import { refreshChart } from "./script/chart.js";
 import { showChoices } from "./script/choices.js";
-import { find } from "./script/elements.js";
+import { all, find } from "./script/elements.js";
 import { refreshAges } from "./script/clock.js";
 import { updateCommands, previewPeeringToken } from "./script/form.js";
 import { startOidcLogin, completeOidcLogin, logIn, logOut } from "./script/login.js";
@@ -133,7 +133,7 @@ function isPage({ href, target, pathname, search, hash, origin }) {
 async function selectCard(link) {
   history.pushState(null, "", link.href);
   await refresh();
-  const card = find(".node[aria-current]");
+  const card = all(".node[aria-current]").find((it) => it.checkVisibility());
   (card ?? (link.isConnected ? link : find("#graph-canvas")))?.focus({ preventScroll: true });
   card?.scrollIntoView({ block: "nearest", inline: "center" });
 }

@@ -10,6 +10,10 @@ export function refreshChart() {
   const [slider, readout] = [find("input", cursor), find(".readout", cursor)];
   if (!cursor || !readout || !(slider instanceof HTMLInputElement)) return;
   const [head, ...rows] = all("#hour-values tr");
+  // The axis grows with the data, and the selected minute keeps its age.
+  const age = Number(slider.max) - slider.valueAsNumber;
+  slider.max = String(rows.length - 1);
+  slider.valueAsNumber = rows.length - 1 - age;
   const step = slider.valueAsNumber;
   const lines = [...rows[rows.length - 1 - step].children]
     .map(({ textContent }, column) => (column && textContent ? `${head.children[column].textContent}: ${textContent}` : textContent))
@@ -18,6 +22,7 @@ export function refreshChart() {
   slider.setAttribute("aria-valuetext", lines.join(", "));
   // The CSP forbids style attributes in markup, but allows this.
   cursor.style.setProperty("--step", String(step));
+  cursor.style.setProperty("--steps", String(rows.length));
   cursor.dataset.side = step < rows.length / 2 ? "after" : "before";
 }
 

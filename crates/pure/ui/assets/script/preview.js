@@ -47,14 +47,14 @@ function risksOf({ preview, isRejected }) {
   if (!preview) return [isRejected ? "rejected" : "failed"];
   if (preview.Verdict === "ends-no-calls") return [];
   const rows = /** @type {Record<string, any>[]} */ ([...preview.EndedCalls, ...preview.Unknowns]);
-  return [preview.Verdict, ...rows.map(({ Kind, Source, Destination }) => JSON.stringify([Kind, Source, Destination]))];
+  return [preview.Verdict, ...rows.map(({ Kind, Source, Destination, Port }) => JSON.stringify([Kind, Source, Destination, Port]))];
 }
 
 /** @param {Record<string, any>} call */
-function describeEndedCall({ Source, Destination, CallsPerSecond, HTTP, LastCallSeconds, Reason }) {
+function describeEndedCall({ Source, Destination, Port, CallsPerSecond, HTTP, LastCallSeconds, Reason }) {
   const rate = `${CallsPerSecond?.toLocaleString("en", { maximumSignificantDigits: CallsPerSecond < 10 ? 2 : 3 })} ${HTTP ? "req" : "conn"}/s`;
   const age = LastCallSeconds >= 120 ? `, ${Math.floor(LastCallSeconds / 60)} min ago` : "";
-  return `${Source} → ${Destination}: ${Reason} (${CallsPerSecond == null ? "an upstream without reported calls" : rate + age})`;
+  return `${Source} → ${Destination}${Port ? ` port ${Port}` : ""}: ${Reason} (${CallsPerSecond == null ? "an upstream without reported calls" : rate + age})`;
 }
 
 /** @param {Record<string, any>} access */
