@@ -1,4 +1,4 @@
-//! Tests every possible pair of event, CA, agent, certificate source, proxy, tenancy, peer
+//! Tests every possible pair of event, CA, agent, certificate source, proxy, tenancy, ports, peer
 //! and path.
 //!
 //! `case` defines these dimensions and generates the cases, which `cases` lists as tests. Each test

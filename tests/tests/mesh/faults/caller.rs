@@ -108,6 +108,20 @@ fn start_sidecar_without_token(system: &mut System) {
 
 pub(super) fn upstream() -> Vec<Fault> {
     vec![
+        Fault::new("the upstream names a port that the destination lacks", |system| {
+            let number = system.application_port();
+            system.edit_sidecar(Destination, |sidecar| {
+                sidecar["Proxy"]["LocalServicePorts"] =
+                    json!([{"Name": "http", "Port": number, "Default": true}]);
+            });
+            system.edit_upstream(|upstream| upstream["DestinationPort"] = json!("grpc"));
+        })
+        .broken(
+            Caller,
+            "endpoints.unknown-port",
+            &["no port grpc; its ports are: http", "destination_port"],
+        )
+        .also(Caller, "troubleshoot traffic", &["port grpc", "its ports are: http"]),
         Fault::new("the caller has no upstream", |system| {
             system.edit_sidecar(Caller, |sidecar| sidecar["Proxy"]["Upstreams"] = json!([]));
         })

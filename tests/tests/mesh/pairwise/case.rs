@@ -91,6 +91,14 @@ impl TenancyKind {
 }
 
 dimension! {
+    /// The ports of the services of `east`, and of a peer that runs this build.
+    Ports {
+        One = "one_port",
+        Named = "named_ports",
+    }
+}
+
+dimension! {
     Peer {
         Ours = "our_peer",
         LastRelease = "released_peer",
@@ -118,6 +126,7 @@ pub(super) struct Case {
     pub(super) certificate: Certificate,
     pub(super) sidecar: Sidecar,
     pub(super) tenancy: TenancyKind,
+    pub(super) ports: Ports,
     pub(super) peer: Peer,
     pub(super) route: Route,
 }
@@ -135,20 +144,21 @@ impl Case {
         (0..).map_while(|mut number: usize| {
             // The order breaks the ties of `cover`. This one gives the gate the fewest cases.
             let case = Self {
-                route: take_digit(Route::ALL, &mut number),
-                peer: take_digit(Peer::ALL, &mut number),
                 event: take_digit(Event::ALL, &mut number),
-                tenancy: take_digit(TenancyKind::ALL, &mut number),
                 certificate: take_digit(Certificate::ALL, &mut number),
+                peer: take_digit(Peer::ALL, &mut number),
                 agent: take_digit(AgentKind::ALL, &mut number),
                 ca: take_digit(Ca::ALL, &mut number),
+                tenancy: take_digit(TenancyKind::ALL, &mut number),
                 sidecar: take_digit(Sidecar::ALL, &mut number),
+                ports: take_digit(Ports::ALL, &mut number),
+                route: take_digit(Route::ALL, &mut number),
             };
             (number == 0).then_some(case)
         })
     }
 
-    pub(super) fn words(self) -> [&'static str; 8] {
+    pub(super) fn words(self) -> [&'static str; 9] {
         [
             self.event.word(),
             self.ca.word(),
@@ -156,6 +166,7 @@ impl Case {
             self.certificate.word(),
             self.sidecar.word(),
             self.tenancy.word(),
+            self.ports.word(),
             self.peer.word(),
             self.route.word(),
         ]
@@ -174,6 +185,7 @@ impl Case {
         let is_dataplane = self.agent == AgentKind::Dataplane;
         let has_joined = self.certificate == Certificate::Join;
         let has_tenancy = self.tenancy != TenancyKind::Default;
+        let has_consul = self.agent == AgentKind::Consul || self.has_consul_servers();
         let conflicts = [
             // A dataplane runs only Envoy.
             is_dataplane && self.sidecar != Sidecar::Envoy,
@@ -184,7 +196,9 @@ impl Case {
             // Consul's servers issue no join tokens, so no host has joined before a migration.
             has_joined && self.event == Event::Migration,
             // Consul's community edition has no partitions or namespaces. As a peer it needs none.
-            has_tenancy && (self.agent == AgentKind::Consul || self.has_consul_servers()),
+            has_tenancy && has_consul,
+            // Nor does it have named ports in the mesh.
+            self.ports == Ports::Named && has_consul,
         ];
         !conflicts.contains(&true)
     }
@@ -202,12 +216,17 @@ impl Case {
         matches!(self.event, Event::Migration | Event::Rollback)
     }
 
+    /// Returns `true` if the calls between the clusters also name ports.
+    pub(super) fn has_ports_at_peer(self) -> bool {
+        self.ports == Ports::Named && self.peer == Peer::Ours
+    }
+
     /// Returns the combinations that the case puts to the test.
     pub(super) fn combinations(self) -> BTreeSet<Combination> {
         // Consul's built-in proxy carries no calls between peers. A case that ends with it
         // therefore counts for no pair with a peer or a route.
         let ends_with_consul = self.agent == AgentKind::Consul || self.event == Event::Rollback;
-        let count = if ends_with_consul && self.sidecar == Sidecar::BuiltIn { 6 } else { 8 };
+        let count = if ends_with_consul && self.sidecar == Sidecar::BuiltIn { 7 } else { 9 };
         let mut combinations = pairs(&self.words()[..count]);
         // These three together decide how the agent's first certificate is signed, so their pairs
         // are not enough. Before a migration, Consul's servers sign it instead of ours.

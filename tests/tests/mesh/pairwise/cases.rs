@@ -28,39 +28,40 @@ macro_rules! cases {
 // After a change to the dimensions, `list_is_the_generated_one` prints the new list.
 cases! {
     gate {
-        restart_builtin_ca_our_agent_auto_config_envoy_partition_our_peer_direct
-        restart_builtin_ca_our_agent_auto_encrypt_envoy_default_our_peer_direct
-        restart_builtin_ca_our_agent_files_builtin_proxy_partition_our_peer_gateways
-        restart_builtin_ca_our_agent_join_builtin_proxy_namespace_our_peer_gateways
-        restore_builtin_ca_our_agent_auto_config_builtin_proxy_default_our_peer_gateways
-        restore_builtin_ca_our_agent_auto_encrypt_builtin_proxy_partition_our_peer_direct
-        restore_builtin_ca_our_agent_files_envoy_namespace_our_peer_direct
-        restore_builtin_ca_our_agent_join_builtin_proxy_default_our_peer_direct
-        rotation_builtin_ca_our_agent_auto_config_builtin_proxy_namespace_our_peer_direct
-        rotation_builtin_ca_our_agent_auto_encrypt_builtin_proxy_namespace_our_peer_gateways
-        rotation_builtin_ca_our_agent_files_envoy_default_our_peer_gateways
-        rotation_builtin_ca_our_agent_join_envoy_partition_our_peer_direct
+        restart_builtin_ca_our_agent_auto_config_builtin_proxy_partition_one_port_our_peer_gateways
+        restart_builtin_ca_our_agent_auto_encrypt_builtin_proxy_default_named_ports_our_peer_gateways
+        restart_builtin_ca_our_agent_files_envoy_partition_one_port_our_peer_direct
+        restart_builtin_ca_our_agent_join_envoy_namespace_named_ports_our_peer_direct
+        restore_builtin_ca_our_agent_auto_config_builtin_proxy_namespace_named_ports_our_peer_direct
+        restore_builtin_ca_our_agent_auto_encrypt_envoy_namespace_one_port_our_peer_gateways
+        restore_builtin_ca_our_agent_files_builtin_proxy_default_one_port_our_peer_gateways
+        restore_builtin_ca_our_agent_join_builtin_proxy_default_one_port_our_peer_direct
+        restore_builtin_ca_our_agent_join_envoy_partition_named_ports_our_peer_gateways
+        rotation_builtin_ca_our_agent_auto_config_envoy_default_named_ports_our_peer_direct
+        rotation_builtin_ca_our_agent_auto_encrypt_builtin_proxy_partition_named_ports_our_peer_direct
+        rotation_builtin_ca_our_agent_files_envoy_namespace_named_ports_our_peer_gateways
+        rotation_builtin_ca_our_agent_join_envoy_default_one_port_our_peer_gateways
     }
     release {
-        migration_builtin_ca_consul_agent_auto_config_envoy_default_consul_peer_direct
-        migration_builtin_ca_our_agent_auto_encrypt_builtin_proxy_default_released_peer_gateways
-        migration_vault_ca_dataplane_files_envoy_default_our_peer_direct
-        restart_builtin_ca_consul_agent_auto_encrypt_builtin_proxy_default_consul_peer_direct
-        restart_builtin_ca_dataplane_files_envoy_namespace_released_peer_gateways
-        restart_vault_ca_our_agent_files_builtin_proxy_partition_consul_peer_direct
-        restart_vault_ca_our_agent_join_builtin_proxy_namespace_consul_peer_direct
-        restart_vault_ca_our_agent_join_envoy_namespace_released_peer_gateways
-        restore_builtin_ca_consul_agent_files_envoy_default_released_peer_gateways
-        restore_vault_ca_dataplane_files_envoy_partition_consul_peer_gateways
-        restore_vault_ca_our_agent_auto_config_builtin_proxy_namespace_consul_peer_gateways
-        rollback_builtin_ca_consul_agent_auto_config_envoy_default_released_peer_direct
-        rollback_vault_ca_consul_agent_auto_encrypt_envoy_default_consul_peer_gateways
-        rollback_vault_ca_consul_agent_files_envoy_default_our_peer_gateways
-        rollback_vault_ca_dataplane_files_envoy_default_consul_peer_gateways
-        rollback_vault_ca_our_agent_join_builtin_proxy_default_released_peer_gateways
-        rotation_vault_ca_consul_agent_auto_config_envoy_default_consul_peer_direct
-        rotation_vault_ca_dataplane_files_envoy_partition_released_peer_direct
-        rotation_vault_ca_our_agent_auto_encrypt_builtin_proxy_partition_released_peer_direct
+        migration_builtin_ca_our_agent_auto_encrypt_builtin_proxy_default_one_port_released_peer_direct
+        migration_vault_ca_consul_agent_auto_config_envoy_default_one_port_our_peer_direct
+        migration_vault_ca_consul_agent_auto_encrypt_envoy_default_one_port_consul_peer_gateways
+        migration_vault_ca_dataplane_files_envoy_default_one_port_released_peer_gateways
+        restart_builtin_ca_consul_agent_auto_encrypt_envoy_default_one_port_released_peer_direct
+        restart_vault_ca_dataplane_files_envoy_namespace_named_ports_consul_peer_direct
+        restart_vault_ca_our_agent_auto_config_builtin_proxy_namespace_named_ports_released_peer_gateways
+        restart_vault_ca_our_agent_join_builtin_proxy_partition_named_ports_consul_peer_gateways
+        restore_vault_ca_consul_agent_auto_config_envoy_default_one_port_consul_peer_gateways
+        restore_vault_ca_dataplane_files_envoy_namespace_named_ports_released_peer_direct
+        restore_vault_ca_our_agent_files_builtin_proxy_partition_named_ports_consul_peer_direct
+        rollback_builtin_ca_consul_agent_auto_config_envoy_default_one_port_released_peer_gateways
+        rollback_vault_ca_consul_agent_auto_encrypt_envoy_default_one_port_consul_peer_direct
+        rollback_vault_ca_consul_agent_files_builtin_proxy_default_one_port_consul_peer_gateways
+        rollback_vault_ca_dataplane_files_envoy_default_one_port_our_peer_gateways
+        rollback_vault_ca_our_agent_join_envoy_default_one_port_released_peer_direct
+        rotation_builtin_ca_consul_agent_files_builtin_proxy_default_one_port_consul_peer_direct
+        rotation_builtin_ca_dataplane_files_envoy_partition_named_ports_consul_peer_direct
+        rotation_vault_ca_our_agent_auto_encrypt_builtin_proxy_partition_named_ports_released_peer_gateways
     }
 }
 
@@ -89,6 +90,7 @@ fn only_impossible_pairs_have_no_case() {
     let missing: Vec<_> = all_pairs().difference(&covered).map(|pair| pair.join(" ")).collect();
     let impossible = [
         "consul_agent join",
+        "consul_agent named_ports",
         "consul_agent namespace",
         "consul_agent partition",
         "dataplane auto_config",
@@ -96,8 +98,10 @@ fn only_impossible_pairs_have_no_case() {
         "dataplane builtin_proxy",
         "dataplane join",
         "migration join",
+        "migration named_ports",
         "migration namespace",
         "migration partition",
+        "rollback named_ports",
         "rollback namespace",
         "rollback partition",
     ];

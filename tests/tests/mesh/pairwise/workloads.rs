@@ -3,6 +3,8 @@
 //! `db` and `web` in `east` call each other, and `shop` in `west` calls both. The intentions admit
 //! the callers of only one of the two at a time. Exchanging them shows that each denied call was
 //! stopped by its intention, and not by a broken path.
+//!
+//! With named ports, each service also has the port `admin`, and each call is made to both ports.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -17,7 +19,7 @@ use product_tests::mesh::{
 use product_tests::{binary, ports, prerequisite};
 use serde_json::{Value, json};
 
-use super::case::{AgentKind, Case, Peer, Route, Sidecar};
+use super::case::{AgentKind, Case, Peer, Ports, Route, Sidecar};
 use super::decoys::Decoys;
 use super::hosts::{CA_FILE, ours};
 use crate::backend::TcpBackend;
@@ -26,6 +28,9 @@ use crate::control_plane::peer_through_gateways;
 
 /// The node, without an agent, on which the services of dataplanes are registered.
 const POD_NODE: &str = "pods";
+
+/// The named port that is not the default one.
+const ADMIN: &str = "admin";
 
 /// The rules that a mesh gateway needs for the exports of other namespaces than its own.
 const READ_ALL_NAMESPACES: &str = r#"
@@ -204,8 +209,12 @@ struct Workload {
     name: &'static str,
     launcher: Launcher,
     backend: TcpBackend,
+    /// The application on the port [`ADMIN`], which is listed only with named ports.
+    admin_backend: TcpBackend,
     /// The local port of each destination.
     upstreams: BTreeMap<String, u16>,
+    /// The local port of each destination whose port [`ADMIN`] is called too.
+    admin_upstreams: BTreeMap<String, u16>,
     sidecar: RunningProxy,
 }
 
@@ -218,21 +227,47 @@ impl Workload {
         destinations: &[&str],
     ) -> Self {
         let backend = TcpBackend::start(name);
-        let upstreams: BTreeMap<String, u16> =
-            destinations.iter().map(|it| ((*it).to_owned(), ports::free_port())).collect();
+        let admin_backend = TcpBackend::start(&format!("{name}-{ADMIN}"));
+        let has_ports = if cluster.name == "east" {
+            case.ports == Ports::Named
+        } else {
+            case.has_ports_at_peer()
+        };
+        let listed = has_ports.then(|| {
+            json!([
+                {"Name": "main", "Port": backend.port, "Default": true},
+                {"Name": ADMIN, "Port": admin_backend.port},
+            ])
+        });
+        let bind = |to: &&str| ((*to).to_owned(), ports::free_port());
+        let upstreams: BTreeMap<String, u16> = destinations.iter().map(bind).collect();
+        let has_admin = |to: &&&str| has_ports && (case.has_ports_at_peer() || !to.contains('/'));
+        let admin_upstreams: BTreeMap<String, u16> =
+            destinations.iter().filter(has_admin).map(bind).collect();
         let definitions = upstreams.iter().map(|(to, port)| define_upstream(case, to, *port));
+        let definitions = definitions.chain(admin_upstreams.iter().map(|(to, port)| {
+            let mut upstream = define_upstream(case, to, *port);
+            upstream["DestinationPort"] = json!(ADMIN);
+            upstream
+        }));
         let port = if launcher == Launcher::Dataplane {
             let port = ports::free_port();
-            let proxy = json!({
+            let mut proxy = json!({
                 "DestinationServiceName": name, "DestinationServiceID": name,
                 "LocalServicePort": backend.port, "Upstreams": definitions.collect::<Value>(),
             });
+            if let Some(listed) = listed {
+                proxy["LocalServicePorts"] = listed;
+            }
             register_pod(cluster, name, json!({"Port": backend.port}));
             let sidecar = json!({"Kind": "connect-proxy", "Port": port, "Proxy": proxy});
             register_pod(cluster, &format!("{name}-sidecar-proxy"), sidecar);
             port
         } else {
-            let spec = ServiceSpec::new(name, backend.port);
+            let mut spec = ServiceSpec::new(name, backend.port);
+            if let Some(listed) = listed {
+                spec = spec.proxy("LocalServicePorts", listed);
+            }
             let spec = definitions.fold(spec, |spec, upstream| spec.upstream_with("", upstream));
             let service = cluster.register(spec);
             // Consul saves the status of a TTL check only when it is updated.
@@ -241,7 +276,24 @@ impl Workload {
         };
         let token = cluster.has_acls.then(|| cluster.create_token(&[name], ""));
         let sidecar = launcher.start_sidecar(cluster, name, port, token);
-        Self { name, launcher, backend, upstreams, sidecar }
+        Self { name, launcher, backend, admin_backend, upstreams, admin_upstreams, sidecar }
+    }
+
+    /// Waits until the calls to `destination` reach the right port of `callee`.
+    fn reach(&self, destination: &str, callee: &Self) {
+        let description = format!("{} reaches {destination}", self.name);
+        mesh::wait_eq(&description, callee.name, || call::tcp(self.upstreams[destination]));
+        if let Some(port) = self.admin_upstreams.get(destination) {
+            let reply = mesh::wait(&format!("{description} at {ADMIN}"), || call::tcp(*port));
+            assert_eq!(reply, format!("{}-{ADMIN}", callee.name));
+        }
+    }
+
+    fn wait_for_denial(&self, destination: &str, callee: &Self) {
+        call::wait_for_tcp_denial(self.upstreams[destination], &callee.backend);
+        if let Some(port) = self.admin_upstreams.get(destination) {
+            call::wait_for_tcp_denial(*port, &callee.admin_backend);
+        }
     }
 
     fn set_health(&self, cluster: &MeshCluster, is_passing: bool) {
@@ -371,18 +423,13 @@ impl Workloads {
     /// Waits until each allowed call arrives, and then until each other call is denied.
     pub(super) fn wait_for_calls(&self, east: &MeshCluster, open: Open) {
         let [open, closed] = self.by_access(open);
-        let from_peer = |to: &Workload| self.shop.upstreams[&format!("east/{}", to.name)];
-        let reach = |caller: &Workload, port: u16, to: &Workload| {
-            let description = format!("{} reaches {}", caller.name, to.name);
-            mesh::wait_eq(&description, to.name, || call::tcp(port));
-        };
-        reach(closed, closed.upstreams[open.name], open);
-        call::wait_for_tcp_denial(open.upstreams[closed.name], &closed.backend);
+        closed.reach(open.name, open);
+        open.wait_for_denial(closed.name, closed);
         // Consul's built-in proxy carries no calls between peers.
         if self.db.sidecar.proxy == Proxy::Envoy || east.agent().spec.binary == ours() {
-            reach(&self.shop, from_peer(open), open);
-            reach(&self.web, self.web.upstreams["west/shop"], &self.shop);
-            call::wait_for_tcp_denial(from_peer(closed), &closed.backend);
+            self.shop.reach(&format!("east/{}", open.name), open);
+            self.web.reach("west/shop", &self.shop);
+            self.shop.wait_for_denial(&format!("east/{}", closed.name), closed);
         }
     }
 
@@ -391,8 +438,10 @@ impl Workloads {
         let [open, closed] = self.by_access(open);
         let from_peer = format!("east/{}", closed.name);
         for (caller, destination) in [(open, closed.name), (&self.shop, from_peer.as_str())] {
-            let reply = call::tcp(caller.upstreams[destination]);
-            assert!(reply.is_err(), "{} has reached {destination}", caller.name);
+            let admin = caller.admin_upstreams.get(destination);
+            for port in admin.into_iter().chain([&caller.upstreams[destination]]) {
+                assert!(call::tcp(*port).is_err(), "{} has reached {destination}", caller.name);
+            }
         }
     }
 
