@@ -1,6 +1,7 @@
 //! Runs the pages that create, use and diagnose a peering, each after the fixtures that it assumes.
 
 use product_tests::binary::Build;
+use product_tests::ports;
 
 use super::{read, run_page};
 
@@ -9,7 +10,10 @@ const PEERING: &str = "tests/data/pages/peering.md";
 
 /// Asserts that every command of the page at `path` runs, and produces the output shown.
 fn assert_runs(fixtures: &[&str], path: &str) {
-    let mut text: String = fixtures.iter().copied().map(read).collect();
+    assert_runs_after(fixtures.iter().copied().map(read).collect(), path);
+}
+
+fn assert_runs_after(mut text: String, path: &str) {
     text.push_str(&read(path));
     assert!(!text.contains("<!-- not run -->\n```sh"), "{path} skips a command");
     let (outcome, transcript) = run_page(text, Build::Plain, &[]);
@@ -35,7 +39,13 @@ fn page_on_terms_runs_as_written() {
 
 #[test]
 fn page_on_peer_groups_runs_as_written() {
-    assert_runs(&[CLUSTERS, PEERING], "docs/peering/groups.md");
+    // The agents assign the sidecars' ports, and share this machine with other tests.
+    let with_own_port = |text: String, http: &str| {
+        let port = ports::free_port();
+        text.replace(http, &format!("{http} sidecar_min_port = {port}, sidecar_max_port = {port},"))
+    };
+    let clusters = ["http = 8500,", "http = 9500,"].into_iter().fold(read(CLUSTERS), with_own_port);
+    assert_runs_after(clusters, "docs/peering/groups.md");
 }
 
 #[test]
