@@ -201,14 +201,16 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     let version = call.params.get("version").chars().take(MAX_VERSION_CHARS);
     let version: String = version.filter(char::is_ascii_graphic).collect();
     let software = format!("{} {version}", ProxyStatus::BUILT_IN).trim_end().to_owned();
-    // For a proxy without a registration, only the servers read `caller_header`. Beside an older
-    // server, the proxy must check `proxy-defaults` itself.
-    let applies_header = !matches!(source, ProxySource::Other(_))
-        || agent.pool().members().values().all(|member| {
-            member.status == MemberStatus::Left
-                || member.server_address().is_none()
-                || member.tag(tag::CALLER_HEADER).is_some()
-        });
+    // For a proxy without a registration, only the servers read `caller_header`. Unless all are known
+    // to do so, the proxy must poll `proxy-defaults` itself.
+    let applies_header = !matches!(source, ProxySource::Other(_)) || {
+        let members = agent.pool().members();
+        let mut servers = members
+            .values()
+            .filter(|it| it.status != MemberStatus::Left && it.server_address().is_some())
+            .peekable();
+        servers.peek().is_some() && servers.all(|it| it.tag(tag::CALLER_HEADER).is_some())
+    };
     let mut watch =
         agent.proxy_configs().watch(call.caller.clone(), source, Implementation::BuiltIn, software);
     if let Some(key) = call.number_param("stream")?.filter(|_| can_acknowledge(call)) {

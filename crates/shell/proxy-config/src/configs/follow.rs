@@ -7,12 +7,15 @@ use std::{
 
 use failures::Failure;
 use mesh::{
-    plan::{Endpoints, EndpointsQuery, Identity, Leaf, RemovedHosts, StreamError, UpstreamError},
+    plan::{
+        Endpoints, EndpointsQuery, Identity, Leaf, Plan, ProxyKind, RemovedHosts, StreamError,
+        UpstreamError,
+    },
     planner::{PlanError, PlanQuery, Protections, ProxyRef},
 };
-use model::Str;
+use model::{ConfigEntry, Str, Tenancy, mesh::caller_header};
 use server::{ClusterClient, Consistency, ReadOptions, RpcError, RpcQuery};
-use state::query::DeniedHosts;
+use state::query::{ConfigEntryGet, DeniedHosts};
 use throttle::{Backoff, jitter};
 use tokio::{
     sync::Semaphore,
@@ -39,6 +42,7 @@ const MAX_CLIENT_WATCHES: usize = 32_768;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval at which servers that know no removals or named ports are asked again.
 const UPGRADE_INTERVAL: Duration = Duration::from_secs(5);
+const UPGRADE_SERVERS: &str = "upgrade the servers";
 
 #[derive(Debug)]
 pub(super) struct Sources {
@@ -86,11 +90,33 @@ impl Sources {
             ProxyRef::Local(proxy) => Protections::of_registration(&proxy.service),
             ProxyRef::Registered { .. } | ProxyRef::Inline(_) => Protections::default(),
         };
+        // The agent adds the `caller_header` of `proxy-defaults` to a registration only once it has
+        // read that entry, and never to a proxy without a registration.
+        let mut checks_defaults = query.merges_central_config
+            && match &query.proxy {
+                ProxyRef::Local(it) => !it.service.proxy.config.contains_key(caller_header::KEY),
+                ProxyRef::Inline(_) => true,
+                ProxyRef::Registered { .. } => false,
+            };
         let mut cursor = Cursor::new();
         loop {
             let result = match cursor.read(&self.cluster, feed, query).await {
                 Ok(Ok(mut plan)) => {
-                    protections.enforce(&mut plan, "upgrade the servers");
+                    protections.enforce(&mut plan, UPGRADE_SERVERS);
+                    if checks_defaults {
+                        match self.enforce_proxy_defaults(feed, &mut plan).await {
+                            // Removing the key need not change an older server's plan.
+                            Ok(true) => cursor.options.wait = UPGRADE_INTERVAL,
+                            Ok(false) => {
+                                checks_defaults = matches!(query.proxy, ProxyRef::Inline(_))
+                            }
+                            Err(_) => {
+                                cursor.options.min_index = 0;
+                                sleep(backoff(1)).await;
+                                continue;
+                            }
+                        }
+                    }
                     Some(Ok(Arc::new(plan)))
                 }
                 Ok(Err(PlanError::CaNotInitialized)) => None,
@@ -116,6 +142,27 @@ impl Sources {
             }
             sleep(cursor.delay(PLAN_PAUSE)).await;
         }
+    }
+
+    /// Closes the listeners at which `plan` ignores the `caller_header` of `proxy-defaults`. Returns
+    /// `true` if there were any.
+    async fn enforce_proxy_defaults(&self, feed: &Feed, plan: &mut Plan) -> Result<bool, RpcError> {
+        if plan.kind != ProxyKind::Sidecar {
+            return Ok(false);
+        }
+        let tenancy = Tenancy::of_partition(&plan.tenancy.partition);
+        let query =
+            ConfigEntryGet { tenancy, kind: "proxy-defaults".into(), name: "global".into() };
+        let mut cursor = Cursor { options: ReadOptions::STALE, ..Cursor::new() };
+        let entry = cursor.read(&self.cluster, feed, &query).await?;
+        let Some(ConfigEntry::ProxyDefaults(entry)) = entry.as_deref() else { return Ok(false) };
+        if entry.config.as_ref().is_none_or(|it| caller_header::is_requested(it) == Ok(false)) {
+            return Ok(false);
+        }
+        let received = plan.clone();
+        let required = Protections { has_caller_header: true, ..Protections::default() };
+        required.enforce(plan, UPGRADE_SERVERS);
+        Ok(*plan != received)
     }
 
     /// Follows an endpoints query. An error leaves the last value in place; if the token is at
