@@ -104,8 +104,10 @@ impl Request<'_> {
         if let Some(warning) = ports.check_warning(name) {
             outcome.finding(warning);
         }
-        // A sidecar with the header closes its listener while the protocol is `tcp`.
-        if let Some(protocol) = protocol.take_if(|_| ports.caller_header) {
+        // A sidecar with the header closes its listener while the protocol is `tcp`. But older
+        // servers reject a first named port, which must not leave the protocol changed.
+        let may_be_rejected = ports.has_named_port() && !current.has_named_port();
+        if let Some(protocol) = protocol.take_if(|_| ports.caller_header && !may_be_rejected) {
             protocol.apply(client, outcome).await?;
         }
         // Register again even if nothing changed, because the agent syncs a service with the token

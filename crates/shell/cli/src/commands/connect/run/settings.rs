@@ -146,13 +146,16 @@ impl Ports {
 
     /// Names a setting that needs an agent of 0.7.0 or later.
     pub(super) fn recent_setting(&self) -> Option<&'static str> {
-        let has_named_port = !self.application.named().is_empty()
-            || self.upstreams.iter().any(|upstream| !upstream.destination_port.is_empty());
         if self.caller_header {
             Some("-caller-header")
         } else {
-            has_named_port.then_some("A named port")
+            self.has_named_port().then_some("A named port")
         }
+    }
+
+    pub(super) fn has_named_port(&self) -> bool {
+        !self.application.named().is_empty()
+            || self.upstreams.iter().any(|upstream| !upstream.destination_port.is_empty())
     }
 
     /// Returns the flags that register these ports, quoted for a shell. An upstream that
@@ -291,6 +294,8 @@ pub(super) fn are_unedited(service: &Value, sidecar: &Value) -> bool {
         && is_unedited(sidecar)
         && ports(&service["Ports"]) == ports(&sidecar["Proxy"]["LocalServicePorts"])
         && header == Ok(has_flag)
+        // The command writes only a boolean. The string "false" overrides `proxy-defaults`.
+        && !sidecar["Proxy"]["Config"][caller_header::KEY].is_string()
 }
 
 fn is_unedited(instance: &Value) -> bool {
@@ -392,6 +397,8 @@ mod tests {
         assert!(!are_unedited(&with_ports, &sidecar));
         assert_eq!(Ports::registered(&with_ports, &sidecar).unwrap().flags(), " -port 80");
         let mut with_header = sidecar;
+        with_header["Proxy"]["Config"] = json!({"caller_header": "false"});
+        assert!(!are_unedited(&service, &with_header));
         with_header["Proxy"]["Config"] = json!({"caller_header": true});
         assert!(!are_unedited(&service, &with_header));
         assert!(Ports::registered(&json!({"Port": 80}), &with_header).unwrap().caller_header);
