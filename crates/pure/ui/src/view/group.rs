@@ -186,7 +186,10 @@ fn members<'a>(context: &RenderContext<'a>, group: &'a Group) -> Vec<Member<'a>>
         let peer = peers.get(&folded).copied();
         let calls = all.get(&folded).copied();
         let is_unreported = calls.is_none_or(|it| it.is_unreported);
-        let verdict = match calls.and_then(|it| it.status) {
+        // The calls that are not reported may be the failing ones.
+        let status =
+            calls.and_then(|it| it.status).filter(|it| *it != Status::Ok || !is_unreported);
+        let verdict = match status {
             Some(status) => status_badge(status),
             None => Badge::small(Tone::None, "unknown", no_calls(is_partial || is_unreported)),
         };

@@ -118,6 +118,15 @@ fn silent_proxy_is_never_shown_as_idle() {
 }
 
 #[test]
+fn member_is_not_ok_while_some_of_its_calls_are_not_reported() {
+    let mut sample = vendor();
+    report(&mut sample, "pay-sidecar-proxy", vec![flow(Inbound, ["ams1/till", "pay"], &[])]);
+    assert!(row(&sample.html(MEMBERS), "ams1").contains("OK"));
+    sample.flows.remove("web-sidecar-proxy");
+    assert!(row(&sample.html(MEMBERS), "ams1").contains("Not reported"));
+}
+
+#[test]
 fn limit_is_used_at_the_busiest_gateway_and_refuses_at_all() {
     let mut sample = busy();
     assert_eq!(row(&sample.html(PEER), "pay"), "pay port grpc 100% 8.0 req/s of 8 2.0 req/s");
