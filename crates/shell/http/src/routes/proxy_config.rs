@@ -201,8 +201,8 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     let version = call.params.get("version").chars().take(MAX_VERSION_CHARS);
     let version: String = version.filter(char::is_ascii_graphic).collect();
     let software = format!("{} {version}", ProxyStatus::BUILT_IN).trim_end().to_owned();
-    // For a proxy without a registration, only the servers read `caller_header`. Unless all are known
-    // to do so, the proxy must poll `proxy-defaults` itself.
+    // For a proxy without a registration, only the servers read `caller_header`. Unless all are
+    // known to do so, the proxy must poll `proxy-defaults` itself.
     let applies_header = !matches!(source, ProxySource::Other(_)) || {
         let members = agent.pool().members();
         let mut servers = members

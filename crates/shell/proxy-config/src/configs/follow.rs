@@ -144,8 +144,8 @@ impl Sources {
         }
     }
 
-    /// Closes the listeners at which `plan` ignores the `caller_header` of `proxy-defaults`. Returns
-    /// `true` if there were any.
+    /// Closes the listeners at which `plan` ignores the `caller_header` of `proxy-defaults`.
+    /// Returns `true` if there were any.
     async fn enforce_proxy_defaults(&self, feed: &Feed, plan: &mut Plan) -> Result<bool, RpcError> {
         if plan.kind != ProxyKind::Sidecar {
             return Ok(false);
