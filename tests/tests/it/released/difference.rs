@@ -1,5 +1,6 @@
 //! Compares a current response with the response recorded from an earlier release.
 
+use model::mesh::port::GATEWAY_META;
 use serde_json::{Map, Value};
 
 /// Fields omitted from recordings because they vary between runs.
@@ -25,6 +26,8 @@ pub(super) fn first_difference(recorded: &Value, actual: &Value) -> Option<Strin
                 first_difference(recorded, actual).map(|rest| format!("[{index}]{rest}"))
             })
         }
+        // A client agent adds this one key to its mesh gateways, which may have had no metadata.
+        (Value::Null, Value::Object(meta)) if meta.keys().eq([GATEWAY_META]) => None,
         _ if recorded == actual => None,
         _ => Some(format!(" was {recorded} and is {actual}")),
     }
@@ -68,7 +71,7 @@ fn first_object_difference(
     });
     changed.or_else(|| {
         let mut new = actual.iter().filter(|(key, _)| !recorded.contains_key(*key));
-        new.find(|(key, _)| !VOLATILE_FIELDS.contains(&key.as_str()))
+        new.find(|(key, _)| !VOLATILE_FIELDS.contains(&key.as_str()) && *key != GATEWAY_META)
             .map(|(key, value)| format!(".{key} is new: {value}"))
     })
 }

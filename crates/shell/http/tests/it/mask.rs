@@ -10,8 +10,8 @@ const INDEX_KEYS: [&str; 4] = ["CreateIndex", "ModifyIndex", "LastIndex", "Index
 const VOLATILE_KEYS: [&str; 5] =
     ["LastHeartbeat", "LastReceive", "LastSend", "PeeringToken", "SerialNumber"];
 /// JSON keys that are dropped before comparison. `Hash` differs because Consul hashes its own Go
-/// structs, virtual IPs are not compared, and `impl` is Proconsul's member tag.
-const IGNORED_KEYS: [&str; 3] = ["Hash", "consul-virtual", "impl"];
+/// structs, virtual IPs are not compared, and `impl` and `caller` are our member tags.
+const IGNORED_KEYS: [&str; 4] = ["Hash", "consul-virtual", "impl", "caller"];
 
 /// Normalizes a body for comparison: masks all volatile values in JSON, and only UUIDs in plain
 /// text.
