@@ -94,17 +94,21 @@ impl Sources {
         // read that entry, and never to a proxy without a registration.
         let mut checks_defaults = query.merges_central_config
             && match &query.proxy {
-                ProxyRef::Local(it) => !it.service.proxy.config.contains_key(caller_header::KEY),
+                // Only the string "false" exempts a sidecar from that entry.
+                ProxyRef::Local(it) => {
+                    it.service.proxy.config.get(caller_header::KEY).is_none_or(|it| !it.is_string())
+                }
                 ProxyRef::Inline(_) => true,
                 ProxyRef::Registered { .. } => false,
             };
         let mut cursor = Cursor::new();
         loop {
+            let consistency = cursor.options.consistency;
             let result = match cursor.read(&self.cluster, feed, query).await {
                 Ok(Ok(mut plan)) => {
                     protections.enforce(&mut plan, UPGRADE_SERVERS);
                     if checks_defaults {
-                        match self.enforce_proxy_defaults(feed, &mut plan).await {
+                        match self.enforce_proxy_defaults(feed, consistency, &mut plan).await {
                             // Removing the key need not change an older server's plan.
                             Ok(true) => cursor.options.wait = UPGRADE_INTERVAL,
                             Ok(false) => {
@@ -146,14 +150,20 @@ impl Sources {
 
     /// Closes the listeners at which `plan` ignores the `caller_header` of `proxy-defaults`.
     /// Returns `true` if there were any.
-    async fn enforce_proxy_defaults(&self, feed: &Feed, plan: &mut Plan) -> Result<bool, RpcError> {
+    async fn enforce_proxy_defaults(
+        &self,
+        feed: &Feed,
+        consistency: Consistency,
+        plan: &mut Plan,
+    ) -> Result<bool, RpcError> {
         if plan.kind != ProxyKind::Sidecar {
             return Ok(false);
         }
         let tenancy = Tenancy::of_partition(&plan.tenancy.partition);
         let query =
             ConfigEntryGet { tenancy, kind: "proxy-defaults".into(), name: "global".into() };
-        let mut cursor = Cursor { options: ReadOptions::STALE, ..Cursor::new() };
+        let options = ReadOptions { consistency, ..ReadOptions::STALE };
+        let mut cursor = Cursor { options, ..Cursor::new() };
         let entry = cursor.read(&self.cluster, feed, &query).await?;
         let Some(ConfigEntry::ProxyDefaults(entry)) = entry.as_deref() else { return Ok(false) };
         if entry.config.as_ref().is_none_or(|it| caller_header::is_requested(it) == Ok(false)) {
